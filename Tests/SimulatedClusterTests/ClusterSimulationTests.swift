@@ -36,7 +36,8 @@ struct ClusterSimulationTests {
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
-    /// Runs a simulation and prints its findings. Only a survey or a trace has all that have a cause.
+    /// Runs a simulation and prints its findings. Those with an accepted cause are printed only if they are settled, or
+    /// in a survey or trace.
     ///
     /// - Returns: a failure to rerun with a trace. A survey records failures here instead, and returns nil.
     private static func run(_ simulation: ClusterSimulation, profile: String) -> String? {
@@ -57,7 +58,7 @@ struct ClusterSimulationTests {
         return nil
     }
 
-    /// Runs a seed again, with words.
+    /// Reruns a seed, and returns its trace with the logs of all nodes.
     private static func trace(
         _ seed: UInt64,
         _ profile: ClusterSimulation.FaultProfile,
@@ -80,7 +81,7 @@ struct ClusterSimulationTests {
     }
 
     @Test(
-        "a seed tells the same story again",
+        "two runs of one seed produce the same trace",
         .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance")
     )
     func replays() throws {
@@ -92,7 +93,7 @@ struct ClusterSimulationTests {
         #expect(stories[0].count > 100 && stories[0] == stories[1])
     }
 
-    @Test("what clients are promised is kept", arguments: Self.faultProfiles)
+    @Test("the delivery guarantees hold under random faults", arguments: Self.faultProfiles)
     func promises(profile: ClusterSimulation.FaultProfile) throws {
         var tally = Tally()
         var failures: [String] = []
@@ -114,9 +115,9 @@ struct ClusterSimulationTests {
         #expect(tally.excesses(for: profile) == [])
     }
 
-    @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")
+    @Test("with two replicas, nothing is lost if the first replica node dies after any packet of a failover")
     func secondDeath() throws {
-        // Each seed makes some hundred clusters.
+        // Each seed runs several hundred clusters.
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
             for packets in stride(from: 1, to: .max, by: TestEnvironment.scaled(97, full: 1)) {
                 let simulation = try ClusterSimulation(seed: seed, profile: .crashes, secondDeathAfter: packets)
@@ -132,7 +133,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("sessions that move while a node dies get the wills of its clients, before their next messages")
+    @Test("sessions that migrate while a node dies receive its clients' wills before their next messages")
     func migratesAtDeath() throws {
         for seed in Self.seeds {
             let simulation = try ClusterSimulation(seed: seed, profile: .crashes, migratesAtDeath: true)
@@ -144,7 +145,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("nothing is lost where faults come at the worst moment", arguments: Self.scripts)
+    @Test("no message is lost in a scripted sequence of faults", arguments: Self.scripts)
     func scripted(script: ClusterSimulation.Script) throws {
         let share = script.isLong ? 100 : script == .deathAfterJoin ? 5 : 20
         // Nodes have storage with even seeds. The default tier runs only that configuration.
@@ -161,7 +162,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("a node that stops in the middle of its work does not take that for a clock that was set")
+    @Test("a node that freezes during a tick does not report a change of the system clock")
     func longTick() throws {
         let simulation = try ClusterSimulation(seed: 1, profile: .pauses, shards: 1, recordsTrace: true)
         var trace: [String] = []

@@ -1,11 +1,12 @@
 import NIOCore
 import Protocol
 
-/// Records what clients were promised and what they got, and says where the two disagree.
+/// Records what clients published, subscribed to and received, so that the checks can compare deliveries with the
+/// guarantees. Times are virtual nanoseconds, and a process is identified by its boot epoch.
 struct ClusterLedger {
     struct Message {
         var publisher: Int
-        /// The publisher's connection, and the node and the process that it led to.
+        /// The publisher's connection, and the node and process at its other end.
         var connection: Int
         var node: Int
         var epoch: UInt64
@@ -38,7 +39,7 @@ struct ClusterLedger {
         /// The session is not persistent, and its SUBACK took long enough to have stopped waiting for peers.
         var mayBeUnconfirmed = false
         var acknowledgedAt: UInt64?
-        /// The boot epochs of nodes that were linked to the client's node when it was told that it is subscribed.
+        /// The boot epochs of the nodes that were linked to the client's node when SUBACK arrived.
         var linked: Set<UInt64> = []
         /// The same nodes, if the session is persistent and all nodes have disks. The subscription then also outlasts
         /// their restarts, and a new session that its client gets meanwhile.
@@ -65,15 +66,15 @@ struct ClusterLedger {
     }
 
     struct Client {
-        /// Counts the sessions it has had.
+        /// The number of sessions that the client has had.
         var generation = 0
-        /// When the last one began.
+        /// When its latest session began.
         var generationAt: UInt64 = 0
         /// When it was last seen with two sessions, or got a new one while the old one may still have existed.
         var splitAt: UInt64 = 0
-        /// One of its nodes took as long to accept it as it waits for a silent node.
+        /// One of its connections waited for CONNACK for as long as a node waits for an unresponsive peer.
         var hasWaited = false
-        /// Where it has connected to, and when.
+        /// Its connection attempts, in order.
         var visits: [Visit] = []
         /// When it was disconnected.
         var disconnectTimes: [UInt64] = []
@@ -96,10 +97,10 @@ struct ClusterLedger {
 
     /// How a connection with a will ended.
     enum WillEnd {
-        /// There was another one, or the node ended it.
+        /// The client connected again, or the node closed the connection.
         case replaced
         case dropped
-        /// The client has said goodbye. It may come back before its node has read that.
+        /// The client has sent DISCONNECT. It may reconnect before its node has read that.
         case leaving
         case left
     }
@@ -109,7 +110,7 @@ struct ClusterLedger {
         var message: Int
         var client: Int
         var delay: UInt64
-        /// When the client was told that it is connected, and when the connection ended.
+        /// When CONNACK arrived, and when the connection ended.
         var onlineAt: UInt64?
         var endedAt: UInt64?
         var end = WillEnd.replaced
@@ -142,20 +143,20 @@ struct ClusterLedger {
     var subscriptions: [Subscription] = []
     var clients: [Client] = []
     var wills: [Will] = []
-    /// Messages for share groups that a node had taken in for a member, and lost when it died.
+    /// Messages for share groups that a node had queued for a member, and lost when it died.
     var lostShares: Set<Int> = []
     /// When processes ended, by their boot epochs.
     var deaths: [UInt64: UInt64] = [:]
     /// The boot epochs of nodes that have a data directory.
     var storing: Set<UInt64> = []
-    /// The boot epochs of nodes whose copies were opened. Others were back with their disks before that.
+    /// The boot epochs of processes whose replicas were promoted. Other failed nodes returned with their disks first.
     var opened: Set<UInt64> = []
-    /// Other nodes have copies of sessions.
+    /// Whether sessions are replicated.
     var hasReplicas = false
     var windows = FaultWindows()
-    /// Nodes only seem to be dead at times, so their copies may be opened while their clients go on there.
+    /// False if a running node may be declared dead, and its replica promoted while it still serves clients.
     var areDeathsCertain = true
-    /// A backup died while it took over sessions, and there was another one. Messages may come twice, and none may be lost.
+    /// The first of two replica nodes died during a failover. Messages may be duplicated, but none may be lost.
     var hasSecondDeath = false
     /// The faults are those of a script, after which no message may be missing.
     var isScripted = false
@@ -172,7 +173,7 @@ struct ClusterLedger {
     /// Clients that are owed messages from every node, even one that was never linked with their own.
     var owedByAllNodes: Set<Int> = []
 
-    // MARK: While it runs
+    // MARK: During the run
 
     /// Records a receipt.
     ///
@@ -261,7 +262,7 @@ struct ClusterLedger {
 
     // MARK: Wills
 
-    /// A client's connection is over.
+    /// Records how the client's connection has ended.
     mutating func endWill(of client: Int, at time: UInt64, _ end: WillEnd) {
         for index in self.wills.indices where self.wills[index].client == client && self.wills[index].endedAt == nil {
             self.wills[index].endedAt = time
@@ -269,7 +270,7 @@ struct ClusterLedger {
         }
     }
 
-    /// The node has heard a client's goodbye.
+    /// The node has read the client's DISCONNECT.
     mutating func onDisconnectReceived(_ client: Int, at time: UInt64) {
         guard let last = self.wills.lastIndex(where: { $0.client == client }) else { return }
         guard self.wills[last].end == .leaving else { return }
@@ -294,8 +295,8 @@ struct ClusterLedger {
 
     // MARK: At the end
 
-    /// The visits at whose end the node died while it had the client's session, or may have had it: a session may just
-    /// have been moving away.
+    /// The visits that ended with the death of a node that had the client's session, or that may still have had it
+    /// because a migration was in progress.
     private func ends(of client: Int, since: UInt64) -> [Int] {
         let visits = self.clients[client].visits
         return visits.indices.filter { index in
@@ -330,7 +331,8 @@ struct ClusterLedger {
             .contains { $0.node != home.node }
     }
 
-    /// Something in the client's present session was acknowledged, so it is stored.
+    /// Whether a subscription of the client's current session was acknowledged, which proves that the session is
+    /// stored.
     private func isStored(_ client: Int) -> Bool {
         let generation = self.clients[client].generation
         return self.subscriptions.contains {
@@ -338,27 +340,27 @@ struct ClusterLedger {
         }
     }
 
-    /// Whether the client must find its session wherever it goes, as there was always a copy when a node died.
+    /// Whether the client must find its session at any node, because every node that died had a replica.
     func isReplicated(_ client: Int, since: UInt64) -> Bool {
         self.isReplicated(since: since) && self.isStored(client)
     }
 
-    /// Whether the client must find its session: it is back at the node of its last connection, has been nowhere else
-    /// since, and that node has stored the session. Sessions are stored for certain once something in them was
-    /// acknowledged, unless they have just come from another node.
+    /// Whether the client must find its session: it is back at the node of its last connection, has used no other node
+    /// since, and that node has stored the session. A session is certain to be stored once one of its subscriptions was
+    /// acknowledged, unless it has just migrated.
     func hasResumed(_ client: Int) -> Bool {
         guard self.isStored(client) else { return false }
         let visits = self.clients[client].visits
         guard let now = visits.last, let last = visits.dropLast().lastIndex(where: \.isConnected) else { return false }
-        // While the node was away its sessions may have moved to one that it cannot reach now.
+        // While the node was down, its sessions may have been adopted by a node that it cannot reach now.
         if self.hasReplicas, !self.areDeathsCertain, visits[last].epoch != now.epoch { return false }
         let wasStored = self.deaths[visits[last].epoch].map { $0 > visits[last].time + 1_000_000_000 } ?? true
         return wasStored && visits[last...].allSatisfy { $0.node == now.node }
             && (visits[last].epoch == now.epoch || self.storing.contains(now.epoch))
     }
 
-    /// The nodes that have had the client's session since then, or may have had it: a session may just have been moving
-    /// away.
+    /// The nodes that have had the client's session since then, or may still have had it because a migration was in
+    /// progress.
     func holders(of client: Int, since: UInt64) -> Set<Int> {
         let visits = self.clients[client].visits
         let persistent = visits.indices.filter { index in
@@ -386,6 +388,6 @@ struct ClusterLedger {
         return subscription.linked.contains(message.epoch) || message.fullyLinkedAt > knownAt
     }
 
-    /// All messages that a client was given, in any of its sessions.
+    /// All messages that a client has received, in any of its sessions.
     func received(by client: Int) -> Set<Int> { Set(self.clients[client].received.map(\.message)) }
 }

@@ -123,7 +123,7 @@ extension ClusterSimulation {
         {
             settledAt = min(settledAt, receipt.time + self.settlingTime(of: client))
         }
-        // A node replicates only what it has written, so one that steps aside takes its last PUBACKs with it.
+        // A node replicates only what it has written, so one that exits because of its disk loses its last PUBACKs.
         let node = self.nodes[record.visits[receipt.visit].node]
         let hasEnded = node.drive.isSteppingAside || node.process?.hub.configuration.epoch != epoch
         if hasEnded, node.drive.hadFault(from: receipt.time, to: settledAt) {
@@ -210,8 +210,8 @@ extension ClusterLedger {
         return message.isResent && self.deaths[message.epoch] != nil && !self.isRecognizedAsResent(number, by: client)
     }
 
-    /// Whether the nodes notice that a message was sent again, as its publisher's node has died and there is a copy of what that
-    /// had stored. A share group's message may go to another member each time.
+    /// Whether the nodes must recognize a retransmission after the death of the publisher's node, because that node had
+    /// a replica. A share group's message may go to another member each time.
     private func isRecognizedAsResent(_ number: Int, by client: Int) -> Bool {
         let message = self.messages[number]
         return message.qos == .exactlyOnce && self.areDeathsCertain && self.isReplicated(since: message.sentAt)
@@ -224,13 +224,13 @@ extension ClusterLedger {
     private func isSentAgainOnce(_ message: Message) -> Bool {
         let publisher = self.clients[message.publisher]
         let later = publisher.visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch)
-        // The session of a publisher that stays away moves too, when the node that has taken it over dies.
+        // The session of an offline publisher also changes nodes when the node that has adopted it dies.
         let deaths = self.deaths.values.count { $0 >= message.sentAt }
         return publisher.generationAt <= message.sentAt && Set(later).count <= 1 && deaths <= 1
     }
 
-    /// Whether a client has changed nodes since a message was sent, except once because its own node died with that of the
-    /// message's publisher. What a session had is known at its node only.
+    /// Whether a client has changed nodes since a message was sent. One change does not count if the client shared the
+    /// publisher's node, which died. Only a session's own node knows what the session has received.
     private func hasMigrated(_ client: Int, since message: Message) -> Bool {
         let visits = self.clients[client].visits
         let home = visits.last { $0.time <= message.sentAt && $0.isConnected }?.epoch

@@ -2,7 +2,7 @@ import Protocol
 
 /// Groups findings into incidents.
 ///
-/// One fault repeats or delays as many messages as happen to be under way, so ceilings on messages would measure the
+/// One fault repeats or delays as many messages as happen to be in flight, so ceilings on messages would measure the
 /// traffic. They count incidents instead. An incident covers only the messages that were in flight or recently
 /// acknowledged, so that a queue that is delivered twice does not pass as one.
 extension ClusterSimulation {

@@ -37,7 +37,7 @@ extension ClusterSimulation {
         self.living.filter { $0 === node || self.hasWorkingLink($0, node) }.map(\.epoch)
     }
 
-    /// Whether a fault explains why some session may have only one copy now. The brokers' status can only rule that out.
+    /// Whether a fault explains why some session may have no replica now. The brokers' status can only rule that out.
     var mayLackReplica: Bool {
         let since: UInt64 = max(self.startedAt, self.time.now - Self.failoverTime)
         let isExplained: Bool =

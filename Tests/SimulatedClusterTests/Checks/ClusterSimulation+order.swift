@@ -103,7 +103,7 @@ extension ClusterLedger {
     fileprivate func overtaker(_ client: Int, _ number: Int) -> Receipt? {
         let message = self.messages[number]
         let generation = self.clients[client].generation
-        // A subscriber that came later may get only the repetition.
+        // A client that subscribed later may receive only the retransmission.
         let existed = self.subscriptions.contains {
             $0.client == client && $0.generation == generation && $0.matches(message.topic)
                 && $0.acknowledgedAt.map { $0 < message.sentAt } == true

@@ -4,7 +4,7 @@ import Protocol
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// What must hold between the faults of the `pair` profile.
+/// The checks between the faults of the `pair` profile.
 extension ClusterSimulation {
     /// All clients make progress without being restarted, nothing is missing, and the outboxes are empty.
     ///

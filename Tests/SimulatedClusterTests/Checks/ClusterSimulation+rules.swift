@@ -6,7 +6,7 @@ import Protocol
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What is promised, looked at when all is over.
+/// The checks of the delivery guarantees at the end of a run.
 extension ClusterSimulation {
     func checkGuarantees() {
         self.awaitRetainedRepair()
@@ -21,7 +21,7 @@ extension ClusterSimulation {
         self.finalCheck?()
     }
 
-    /// One connection and one session for each client.
+    /// Each client has exactly one connection and one session.
     func checkConnections() {
         for client in self.regularClients {
             let name = client.clientID
@@ -156,7 +156,7 @@ extension ClusterSimulation {
         } ?? ""
     }
 
-    /// Nothing waits, nothing is kept.
+    /// After all clients have left, no node keeps a session, route, connection or queued message.
     func checkQuiescence() {
         for node in self.nodes {
             guard let process = node.process else { continue }
@@ -189,7 +189,7 @@ extension ClusterSimulation {
         self.run(milliseconds: 1)
     }
 
-    /// Only retained messages may stay, and what a node must know of itself and its peers.
+    /// Only retained messages, and settings that describe the node and its peers, may remain on disk.
     private func checkDisk(of node: VirtualNode, _ process: VirtualNode.Process) {
         guard let disk = node.disk else { return }
         Task(executorPreference: process.executor) {

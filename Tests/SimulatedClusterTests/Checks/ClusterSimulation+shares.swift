@@ -4,11 +4,12 @@ import Protocol
 @testable import Cluster
 @testable import LocalBroker
 
-/// Who of a share group gets a message.
+/// The rules for share groups. A job is a message for a share group.
 extension ClusterSimulation {
     typealias GroupReceipt = (client: Int, receipt: ClusterLedger.Receipt)
 
-    /// Without storage, a node's death takes the messages that it has confirmed and its members have not acknowledged.
+    /// A node without storage loses the jobs that it has confirmed, and that its members have not acknowledged, when it
+    /// dies.
     func noteLostShares(of process: VirtualNode.Process) {
         for session in process.sessions where session.state.storedNumber == 0 {
             session.state.queue.forEachUndelivered { _, record in
@@ -44,7 +45,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// One member of each group has got each message. More than one may have it only if a member went away.
+    /// Each job has reached one member of its group. Several members may receive it only if one has disconnected.
     func checkShares() {
         let groups = Dictionary(grouping: self.ledger.subscriptions.filter { $0.group != nil }) { $0.group ?? "" }
         for (group, members) in groups.sorted(by: { $0.key < $1.key }) {
@@ -110,8 +111,8 @@ extension ClusterSimulation {
         return member.generation != record.generation && record.generationAt > self.ledger.messages[number].sentAt
     }
 
-    /// Whether the publisher and all members have stayed. A publisher that comes back repeats what was not
-    /// acknowledged, and a message that a member has not taken goes to another one.
+    /// Whether the publisher and all members have stayed connected. A publisher that reconnects retransmits its
+    /// unacknowledged messages, and a member's unacknowledged job goes to another member.
     private func isQuiet(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Bool {
         let message = self.ledger.messages[number]
         return !Set(members.map(\.client) + [message.publisher]).contains { client in
@@ -120,7 +121,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Whether this member can be chosen: its nodes are not taken for dead, and the publisher's node is still alive.
+    /// Whether this member can be chosen: its nodes were not declared dead, and the publisher's node is still alive.
     private func isReached(_ number: Int, _ member: ClusterLedger.Subscription) -> Bool {
         let message = self.ledger.messages[number]
         let holders = self.ledger.holders(of: member.client, since: message.sentAt)

@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// What becomes of wills.
+/// The rules for when a will is published.
 extension ClusterSimulation {
     static let willTopic = "d/"
 
@@ -33,7 +33,7 @@ extension ClusterSimulation {
         return number
     }
 
-    /// A client whose node has died says at once that it is back, on the topic of its will.
+    /// If the client's previous node has died, the client announces its return at once on the topic of its will.
     func revokeWill(of client: VirtualClient) {
         let visit = self.ledger.clients[client.index].visits.dropLast().last(where: \.isConnected)
         guard let visit, self.ledger.deaths[visit.epoch] != nil, self.isBusy else { return }
@@ -168,7 +168,7 @@ extension ClusterSimulation {
         case either
     }
 
-    /// Nobody dies, and nobody is out of reach.
+    /// Whether the will must be published, provided that no node dies or is unreachable.
     private func outcome(of will: ClusterLedger.Will, _ endedAt: UInt64) -> WillOutcome {
         guard will.end == .dropped || will.end == .replaced else { return .either }
         guard self.clients[will.client].isPersistent, will.delay > 0 else { return .published }

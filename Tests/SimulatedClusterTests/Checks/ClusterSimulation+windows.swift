@@ -64,7 +64,7 @@ extension ClusterSimulation {
     }
 }
 
-/// What the faults since a given time allow.
+/// Conclusions from the faults since a given time.
 extension ClusterLedger {
     /// Sessions may have been lost with the nodes that adopted them, to which their clients were never connected.
     func isUnsure(since: UInt64) -> Bool {

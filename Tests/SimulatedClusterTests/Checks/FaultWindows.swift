@@ -4,7 +4,7 @@ struct FaultWindows {
         /// A process ended while its replicas had to be in sync.
         case replicatedExit
         case exit
-        /// A network partition, a frozen process, a half-open link or a wrong verdict of the failure detector.
+        /// A network partition, a frozen process, a half-open link or a false positive of the failure detector.
         case unreachable
         /// All hosts were suspended to let time pass, which breaks their links.
         case suspension

@@ -54,7 +54,7 @@ struct Tally {
         }
     }
 
-    /// What is so frequent that it may hide a fault.
+    /// Describes each excuse or cause that exceeds its ceiling, and so may hide a fault.
     func excesses(for profile: ClusterSimulation.FaultProfile) -> [String] {
         (self.lossLimits(for: profile) + self.incidentLimits(for: profile))
             .filter { $0.count > $0.ceiling }.map { "\($0.name): \($0.count) > \($0.ceiling)" }

@@ -24,7 +24,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// The client's node and all others that live have known each other since then, and for some time before.
+    /// Whether the client's node and all other running nodes have known each other from `discoveryTime` before `since`
+    /// until now.
     private func isKnownToAll(_ client: VirtualClient, since: UInt64) -> Bool {
         guard let node = client.node else { return false }
         let begin = since - min(since, Self.discoveryTime)
@@ -80,7 +81,7 @@ extension ClusterSimulation {
                     self.reportViolation("\(client.name) does not find its session at \(from), though there was a copy")
                 }
                 let mayHaveEnded = self.ledger.mayHaveEnded(client.index, isPersistent: true, since: 0)
-                // What is lost with a node is judged above.
+                // Sessions that are lost with a node are checked above.
                 if !isSplit, !mayHaveEnded, !self.hasLostNode(client),
                     !self.isUnreachable(client, since: since - min(since, Self.discoveryTime))
                 {
@@ -100,13 +101,13 @@ extension ClusterSimulation {
             isPersistent: true,
             since: max(ledgerClient.generationAt, self.ledger.lastLeft(client.index) - Self.discoveryTime)
         ) {
-            // The session may be a new one, begun by a connection whose acceptance the client never got.
+            // The session may be a new one, created by a connection whose CONNACK never arrived.
             self.split(client)
         }
     }
 
-    /// Several nodes have a session of the client at the same time. That may happen only if one was unreachable or
-    /// declared dead.
+    /// Records that several nodes have a session of the client at the same time. That may happen only if one was
+    /// unreachable or declared dead.
     func split(_ client: VirtualClient) {
         let isKnown = self.ledger.isSplit(client.index, since: self.time.now)
         self.ledger.clients[client.index].splitAt = self.time.now

@@ -1,11 +1,10 @@
 import NIOCore
 import Protocol
 
-/// Clocks that are wrong or get set, and messages that expire: none may expire early, and none may get more time than
-/// it had.
+/// Changes the wall clocks, and checks that this neither shortens nor extends the expiry of a message.
 extension ClusterSimulation {
     private static let expirySeconds: UInt32 = 3_600
-    /// Allows for the way of a message, and for the error of nodes' clock estimates while links are slow.
+    /// Allows for a message's transit time, and for the error of the nodes' clock estimates while links are slow.
     private static let toleranceSeconds: Int64 = 30
 
     func planClocks(milliseconds: Double) {

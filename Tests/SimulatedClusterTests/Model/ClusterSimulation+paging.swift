@@ -5,7 +5,8 @@ import TestSupport
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// In one seed of three, every stored session moves in tiny pages. `DUNLIN_SIMULATION_PAGING=0` or `1` overrides that.
+/// In one seed of three, every stored session migrates in tiny pages. `DUNLIN_SIMULATION_PAGING=0` or `1` overrides
+/// that.
 extension ClusterSimulation {
     var pagingSettings: PagingSettings {
         var settings = PagingSettings()

@@ -6,17 +6,17 @@ import TestSupport
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// A whole cluster in one thread: real brokers, links, tables and takeovers, on a virtual clock and network, with
-/// clients that act as real ones do. The seed determines everything.
+/// A whole cluster in one thread. The production brokers, links, tables and migrations run on a virtual clock and
+/// network, with simulated MQTT clients. The seed determines everything. See `docs/internals/simulator.md`.
 final class ClusterSimulation: @unchecked Sendable {
     enum FaultProfile: String, CaseIterable {
-        /// Links are slow and break, but nobody is taken for dead.
+        /// Links are slow and are reset, but no node is declared dead.
         case links
         /// Nodes pause for a while, and some are declared dead though they are alive.
         case pauses
-        /// Processes are killed and hosts vanish; all come back with nothing.
+        /// Processes are killed and hosts vanish. They return with their stored data, if any.
         case crashes
-        /// Nodes are out of reach of each other, all or some, both ways or one way.
+        /// Network paths between some or all nodes fail, in one or both directions.
         case partitions
         case all
         /// One host stays unreachable while an operator restarts, drains, adds and replaces other nodes.
@@ -36,19 +36,20 @@ final class ClusterSimulation: @unchecked Sendable {
     let profile: FaultProfile
     var recordsTrace: Bool
     let isCompressed: Bool
-    /// At how many others each node has a copy of its sessions.
+    /// The number of replicas of each node.
     let replicas: Int
     var hasReplicas: Bool { self.replicas > 0 }
-    /// In place of the weather's faults one node is killed, and its first backup after so many packets between the others.
+    /// If set, replaces the random faults: one node is killed, and then its first replica node after this many packets
+    /// between the remaining nodes.
     let secondDeathAfter: Int?
-    /// In place of the weather's faults one node is killed, just as the clients of all others change nodes.
+    /// If true, replaces the random faults: one node is killed just as the clients of all others change nodes.
     let migratesAtDeath: Bool
-    /// What happens in place of all that is left to chance.
+    /// If set, replaces the random workload and faults.
     let script: Script?
     /// Nil except in the `pair` profile.
     let pair: PairSettings?
     var shardLayout: ShardLayout
-    /// The backup had taken over all sessions by then.
+    /// Whether the replica node had adopted all sessions before the second death.
     var wasFailoverOver = false
     let time = VirtualTime()
     let network: VirtualNetwork
@@ -63,21 +64,21 @@ final class ClusterSimulation: @unchecked Sendable {
     var openFaults: [(window: Int, isOver: () -> Bool)] = []
     private(set) var broken: String?
     private(set) var trace: [String] = []
-    /// Clients do new things, and nodes have faults.
+    /// Whether the random workload and faults are still running.
     var isBusy = true
-    /// Who is gone does not come back.
+    /// Whether disconnected clients have stopped reconnecting.
     private(set) var isEnding = false
     /// When all links had last been up for a while, and since when they have been up.
     var fullyLinkedAt: UInt64 = 0
     var fullyLinkedSince: UInt64?
-    /// When the first clients came.
+    /// When the workload began.
     var startedAt: UInt64 = 0
-    /// What each client wants to be subscribed to.
+    /// The subscriptions that each client makes in a new session.
     var wishes: [[(filter: String, qos: QoS)]] = []
-    /// A publisher's QoS on a topic.
+    /// The topics that each client publishes to, with their QoS.
     var publishing: [[(topic: String, qos: QoS)]] = []
 
-    /// Some link may look whole to one of its ends.
+    /// Whether a link may be half-open, so that only a timeout reveals its failure.
     var hasUnresponsiveLinks = false
     /// The node that clients must not connect to, because their sessions may not exist on its side of the partition.
     var isolatedHost: VirtualNode?
@@ -201,7 +202,7 @@ final class ClusterSimulation: @unchecked Sendable {
         self.ledger.areAllNodesAlive = self.profile == .links
     }
 
-    // MARK: Chance
+    // MARK: Randomness
 
     func random(_ milliseconds: ClosedRange<Double>) -> UInt64 {
         UInt64(Double.random(in: milliseconds, using: &self.generator) * 1e6)
@@ -217,7 +218,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     func run(milliseconds: Double) { self.time.run(until: self.time.now + UInt64(milliseconds * 1e6)) }
 
-    // MARK: The story
+    // MARK: The trace
 
     func log(_ line: @autoclosure () -> String) {
         guard self.recordsTrace else { return }
@@ -266,7 +267,8 @@ final class ClusterSimulation: @unchecked Sendable {
         self.membership.onStarted(node)
     }
 
-    /// In most clusters with copies nodes are killed one at a time: each has a whole copy then, and nothing may be lost.
+    /// Whether each kill waits until all nodes have complete replicas, so that nothing may be lost. This is true of
+    /// most clusters with replicas.
     var killsOneAtATime: Bool { self.profile == .crashes && self.ledger.hasReplicas && self.seed % 4 != 0 }
 
     func end(_ node: VirtualNode, notifiesPeers: Bool) {
@@ -284,14 +286,14 @@ final class ClusterSimulation: @unchecked Sendable {
         }
         self.network.end(node.site, notifiesPeers: notifiesPeers)
         self.membership.updateAllViews()
-        // Clients that hear nothing more notice it after a while.
+        // The node's clients notice the dead connection after a while.
         for client in self.clients where client.node === node {
             let connection = client.connection
             self.plan(in: 500...2_000) { if client.connection == connection { client.drop() } }
         }
     }
 
-    /// Whether some session is at one node alone. After a death it takes a while until all have copies again.
+    /// Whether some session exists on only one node. After a death, it takes a while to replicate all sessions again.
     var lacksReplicas: Bool {
         !self.network.unresponsive.isEmpty
             || self.ledger.deaths.values.contains { self.time.now - $0 < Self.exposureTime }
@@ -316,6 +318,6 @@ final class ClusterSimulation: @unchecked Sendable {
         return client
     }
 
-    /// From here on nobody comes back who is gone.
+    /// Stops disconnected clients from reconnecting.
     func endClients() { self.isEnding = true }
 }

@@ -4,7 +4,7 @@ import NIOCore
 final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
     enum Arrival {
         case bytes(ByteBuffer)
-        /// The other end has sent all that it will.
+        /// The other end has closed its output.
         case end
         case reset
     }
@@ -21,21 +21,19 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
     private var isReading = true
     private var isReadWanted = false
     private var isDeliveryPlanned = false
-    /// What has come and not been read.
+    /// The bytes that have arrived and have not been read.
     private var arrived = ByteBuffer()
     private var hasEnded = false
-    /// Where bytes go out; nil when the channel is closed for writing.
+    /// The outbound direction; nil once the channel is closed.
     var pipe: VirtualPipe?
-    /// The way that leads here.
     var inboundPipe: VirtualPipe?
     var onWrite: ((ByteBuffer) -> Void)?
     private var unflushed: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var unsent: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var unsentBytes = 0
-    /// Set when the end is to follow what is unsent.
+    /// Whether the output closes once the unsent bytes are sent.
     private var isEnding = false
 
-    /// As much is read at a time.
     private let readBytesMax: Int
     /// With more bytes unsent than this the channel is not writable, until half of them are sent.
     private let unsentBytesMax: Int
@@ -103,9 +101,9 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         if isReading { self.wantRead() }
     }
 
-    // MARK: Life
+    // MARK: Life cycle
 
-    /// The world ends.
+    /// Releases the handlers and promises at the end of the simulation, without firing events.
     func abandon() {
         self.isOpen = false
         self.isActive = false
@@ -118,7 +116,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         self.closePromise?.succeed()
     }
 
-    /// The connection is there.
+    /// Called when the connection is established.
     func activate() {
         guard self.isOpen else { return }
         self.isActive = true
@@ -127,7 +125,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         self.wantRead()
     }
 
-    /// On this channel's loop.
+    /// Must be called on this channel's loop.
     func onArrival(_ arrival: Arrival) {
         guard self.isOpen else { return }
         switch arrival {
@@ -168,7 +166,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
             if self.hasEnded { self.close0(error: ChannelError.eof, mode: .all, promise: nil) }
             return
         }
-        // A buffer of its own, as a read makes it.
+        // Copies the bytes, as a read from a socket does.
         let read = ByteBuffer(bytes: bytes.readableBytesView)
         self.arrived.discardReadBytes()
         self.isReadWanted = false
@@ -179,7 +177,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         self.planDelivery()
     }
 
-    /// There is room on the way again, or something new to send.
+    /// Sends as much as the pipe has room for.
     func send() {
         while let first = self.unsent.first, let pipe = self.pipe, pipe.hasRoom {
             self.unsent.removeFirst()

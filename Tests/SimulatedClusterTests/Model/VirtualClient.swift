@@ -6,11 +6,11 @@ import Protocol
 /// An MQTT client that remembers what a client must: unacknowledged messages, and the QoS 2 messages that it has
 /// begun to receive.
 final class VirtualClient {
-    /// A message of this client on its way to the broker.
+    /// A message that this client has published, and whose acknowledgement is not complete.
     struct Outgoing {
         var message: Int
         var publish: Publish
-        /// PUBREC has come.
+        /// PUBREC has arrived.
         var isReceived = false
     }
 
@@ -19,7 +19,7 @@ final class VirtualClient {
     let clientID: ClientID
     /// Its session outlives its connections.
     let isPersistent: Bool
-    /// It asks for its earlier session even if that is not kept.
+    /// It connects without Clean Start even though its session is not persistent.
     var resumes = false
     /// Its next connection sets Clean Start even though its session is persistent.
     var startsClean = false
@@ -28,11 +28,11 @@ final class VirtualClient {
     var sessionExpirySeconds: UInt32
     var neverReturns = false
     private(set) var isUnsubscribing = false
-    /// It always returns to the node that has stored its session, however long that node is away.
+    /// It always returns to the node that has stored its session, however long that node is down.
     let waitsForItsNode: Bool
-    /// It does not connect before.
+    /// It does not reconnect before this time.
     var offlineUntil: UInt64 = 0
-    /// How long its wills wait; nil if it has none.
+    /// Nil if it has no will.
     var willDelaySeconds: UInt32?
     /// Its will is retained, and each connection begins with a retained birth message on the same topic.
     var reportsPresence = false
@@ -87,7 +87,7 @@ final class VirtualClient {
 
     // MARK: Connecting
 
-    /// Connects to a node, also if there is still a connection.
+    /// Connects to a node, even if the previous connection is still open.
     func connect(to node: VirtualNode, closingFirst: Bool) throws {
         let old = self.channel
         if closingFirst { self.closeSocket() }
@@ -119,7 +119,7 @@ final class VirtualClient {
                 self.simulation.onDisconnected(self)
             }
         }
-        // No answer for long: the client gives up.
+        // The client gives up if CONNACK does not arrive in time.
         self.simulation.time.plan(inMilliseconds: 6_000) {
             guard connection == self.connection, !self.isOnline else { return }
             self.simulation.log("\(self.name) has no answer from \(node.name)")
@@ -127,7 +127,7 @@ final class VirtualClient {
         }
     }
 
-    /// Says goodbye. The node closes the connection when it has read that.
+    /// The node closes the connection when it has read the DISCONNECT.
     func sendDisconnect() {
         guard self.isOnline else { return }
         self.simulation.log("\(self.name) says goodbye")
@@ -136,7 +136,7 @@ final class VirtualClient {
         self.send(.disconnect(Disconnect()))
     }
 
-    /// Breaks off, and tells nobody.
+    /// Closes the connection without DISCONNECT.
     func drop() {
         self.simulation.ledger.endWill(of: self.index, at: self.simulation.time.now, .dropped)
         let wasConnected = self.channel != nil || self.node != nil
@@ -174,7 +174,7 @@ final class VirtualClient {
 
     fileprivate func onInactive() {
         guard self.node != nil else { return }
-        // The node closes the connection when it has read a goodbye.
+        // The node closes the connection when it has read DISCONNECT.
         if self.channel != nil { self.simulation.ledger.onDisconnectReceived(self.index, at: self.simulation.time.now) }
         self.simulation.ledger.endWill(of: self.index, at: self.simulation.time.now, .replaced)
         self.channel = nil
@@ -251,7 +251,7 @@ final class VirtualClient {
         case .unsubAck: self.isUnsubscribing = false
         case .disconnect(let packet):
             self.simulation.log("\(self.name) is told goodbye: \(packet.reason)")
-            // Closes both ends. A client that says goodbye waits for that.
+            // The client closes first, so this is not recorded as the node's reaction to the client's own DISCONNECT.
             self.closeSocket()
             self.onInactive()
         default: self.simulation.reportViolation("\(self.name) did not ask for \(packet)")

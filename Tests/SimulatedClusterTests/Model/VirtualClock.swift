@@ -2,8 +2,7 @@ import NIOCore
 
 @testable import LocalBroker
 
-/// The wall clock of a simulated host: it may be wrong by days, runs a little too fast or too slow, and is set now and
-/// then.
+/// The wall clock of a simulated host. It may be wrong by about a year, drifts, and is sometimes set.
 final class VirtualClock: @unchecked Sendable {
     private static let day: Int64 = 86_400_000
 
@@ -39,7 +38,7 @@ final class VirtualClock: @unchecked Sendable {
         )
     }
 
-    /// Somebody sets it, right or wrong.
+    /// Sets the clock to a new time, which may be wrong.
     func set(using generator: inout some RandomNumberGenerator) {
         self.skewMilliseconds = Self.skew(using: &generator)
     }
@@ -53,7 +52,7 @@ final class VirtualClock: @unchecked Sendable {
         self.skewMilliseconds += 1
     }
 
-    /// The host starts anew, not just the process.
+    /// Records a reboot of the host, which changes its boot ID.
     func restart() {
         self.boots += 1
     }

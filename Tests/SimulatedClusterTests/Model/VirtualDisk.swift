@@ -2,7 +2,7 @@ import TestSupport
 
 @testable import LocalBroker
 
-/// A database that loses its unsynced writes when the power fails. One thread runs it all.
+/// A database that loses its unsynced writes when the power fails. The simulation's only thread owns it.
 final class VirtualDisk: Storage, @unchecked Sendable {
     private var writes: [[StorageChange]] = []
     private var syncedCount = 0

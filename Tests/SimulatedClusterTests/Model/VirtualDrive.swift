@@ -5,7 +5,7 @@ import NIOCore
 @testable import LocalBroker
 
 /// The device that holds a host's database and replicas. It also runs the node's `DiskFaultPolicy`.
-/// It is unchecked because the whole simulation runs on one thread.
+/// It is `@unchecked Sendable` because the whole simulation runs on one thread.
 final class VirtualDrive: @unchecked Sendable {
     enum Fault: CaseIterable {
         case writeErrors

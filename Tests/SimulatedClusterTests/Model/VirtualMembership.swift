@@ -6,7 +6,7 @@ import NIOCore
 
 /// Tells nodes of each other as gossip would: late, and not always correctly.
 final class VirtualMembership {
-    /// A node has been told that another one is gone, or back.
+    /// Records that a node was told that another one is gone, or is back.
     struct LeaveNotice {
         var observer: Int
         var target: Int
@@ -14,9 +14,9 @@ final class VirtualMembership {
     }
 
     private unowned let simulation: ClusterSimulation
-    /// What each node believes, by the index of the other one.
+    /// For each node, the boot epochs of the nodes that it believes to be alive. All keys are node indexes.
     private var views: [Int: [Int: UInt64]] = [:]
-    /// Which nodes are taken for dead, rightly or not, and until when.
+    /// The nodes that are falsely declared dead, and until when.
     private var slandered: [Int: UInt64] = [:]
     private(set) var farewells: [LeaveNotice] = []
     /// Nodes that were found, for the first time or again.
@@ -38,33 +38,32 @@ final class VirtualMembership {
 
     func believes(_ observer: Int, in target: Int) -> Bool { self.views[observer]?[target] != nil }
 
-    /// Whether one of two nodes takes the other for gone, or has done so since then.
+    /// Whether one of two nodes considers the other absent, or has done so since then.
     func wereSeparated(_ one: Int, _ two: Int, since: UInt64) -> Bool {
         guard self.believes(one, in: two), self.believes(two, in: one) else { return true }
         let pairs = [[one, two], [two, one]]
         return self.reunions.contains { $0.time >= since && pairs.contains([$0.observer, $0.target]) }
     }
 
-    /// A process has begun: it knows nobody.
+    /// A new process knows no other member.
     func onStarted(_ node: VirtualNode) {
         self.views[node.index] = [:]
         self.updateAllViews()
     }
 
-    /// Something has changed, and the other nodes will find out.
+    /// Lets every node find out about a change, after a random delay.
     func updateAllViews(fast: Bool = false) {
         for observer in self.nodes {
             for target in self.nodes where target !== observer { self.updateView(observer, target, fast: fast) }
         }
     }
 
-    /// From now on, no living node is taken for dead.
     func stopFalseDeaths() {
         self.slandered = [:]
         self.updateAllViews()
     }
 
-    /// All nodes know all others.
+    /// Whether every member knows the current process of every other member.
     var isComplete: Bool {
         self.simulation.members.allSatisfy { observer in
             self.nodes.allSatisfy { target in
@@ -104,7 +103,7 @@ final class VirtualMembership {
         self.simulation.living.filter { $0 !== target && self.isSeen(target, by: $0) }
     }
 
-    /// All others take a node for dead for a while.
+    /// All other nodes declare a running node dead for a while.
     func declareDeadFalsely(_ target: VirtualNode, milliseconds: Double) {
         self.simulation.noteUnreachable([target], nanoseconds: UInt64(milliseconds * 1e6))
         self.slandered[target.index] = self.time.now + UInt64(milliseconds * 1e6)
@@ -112,7 +111,7 @@ final class VirtualMembership {
         self.time.plan(inMilliseconds: milliseconds) { self.updateAllViews() }
     }
 
-    /// One node takes another one for dead, and soon learns better.
+    /// One node declares another one dead, and soon finds it again.
     func suspectFalsely(_ target: VirtualNode, by observer: VirtualNode) {
         self.simulation.noteUnreachable([target], nanoseconds: 0)
         guard let process = observer.process else { return }
@@ -138,7 +137,7 @@ final class VirtualMembership {
         self.time.plan(at: time, on: process.loop) { [unowned self] in self.find(observer, target) }
     }
 
-    /// On the observer's loop.
+    /// Must be called on the observer's loop.
     private func find(_ observer: VirtualNode, _ target: VirtualNode) {
         guard let process = observer.process, !self.delayedNews.isSuperset(of: [observer.index, target.index]) else {
             return
@@ -168,7 +167,7 @@ final class VirtualMembership {
         }
     }
 
-    /// On the observer's loop.
+    /// Must be called on the observer's loop.
     private func declareAbsent(_ observer: VirtualNode, _ target: VirtualNode) {
         guard let known = self.views[observer.index]?.removeValue(forKey: target.index) else { return }
         self.simulation.log("\(observer.name) takes \(target.name) for gone")

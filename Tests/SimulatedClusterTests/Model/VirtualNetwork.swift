@@ -3,7 +3,7 @@ import TestSupport
 
 @testable import Cluster
 
-/// Where something is in the simulated network.
+/// A host in the simulated network.
 enum VirtualSite: Hashable {
     case node(Int)
     case client(Int)
@@ -21,7 +21,7 @@ final class VirtualPipe {
     private var bytesInFlight = 0
     private var lastArrival: UInt64 = 0
     private var held: [VirtualChannel.Arrival] = []
-    /// Whatever is sent, and is under way, is lost.
+    /// Whether bytes are discarded, including those in flight.
     var isBroken = false
     private var isRead = true
 
@@ -70,7 +70,7 @@ final class VirtualPipe {
         if case .node = self.from, case .node = self.to { self.network.onPacketBetweenNodes?() }
     }
 
-    /// The path works again. The bytes come after a while, with TCP's next attempt to resend them.
+    /// The path works again. The held bytes arrive after a while, with TCP's next retransmission.
     func heal() {
         guard !self.held.isEmpty else { return }
         let delay = self.network.random(self.delayMilliseconds) + self.network.random(0...200)
@@ -82,14 +82,14 @@ final class VirtualPipe {
         }
     }
 
-    /// The target has read so much.
+    /// The target has read `count` bytes, which makes room in the window.
     func onRead(_ count: Int) {
         self.bytesInFlight -= count
         guard let source = self.source else { return }
         self.network.time.plan(at: self.network.time.now, on: source.loop) { source.send() }
     }
 
-    /// The target is closed: bytes for it are dropped and answered with a reset.
+    /// The target has closed, so bytes for it are discarded.
     func stopReading() {
         self.isBroken = true
         self.target = nil
@@ -126,7 +126,7 @@ final class VirtualConnection {
         if self.pipesEnded == 2 { self.isOver = true }
     }
 
-    /// Tells one end or both that the connection is broken. Bytes on their way are lost.
+    /// Breaks the connection, and notifies the chosen ends. Bytes in flight are lost.
     func reset(initiator: Bool, acceptor: Bool) {
         let initiatorEnd = self.back?.target
         let acceptorEnd = self.forward?.target
@@ -141,9 +141,9 @@ final class VirtualConnection {
     }
 }
 
-/// Hosts and what connects them.
+/// The simulated hosts' listeners, connections and network partitions.
 final class VirtualNetwork {
-    /// Called whenever a node gets something from another one.
+    /// Called for each packet from one node to another.
     var onPacketBetweenNodes: (() -> Void)?
     var onPartition: ((_ from: VirtualSite, _ to: VirtualSite) -> Void)?
     /// Called with the node's end of each new connection from a client.
@@ -165,7 +165,7 @@ final class VirtualNetwork {
     private var generator: SplitMix64
     private var listeners: [String: Listener] = [:]
     private(set) var cuts: Set<Path> = []
-    /// Hosts that do not answer at all, not even that nobody listens.
+    /// Hosts that do not respond at all, not even by refusing a connection.
     var unresponsive: Set<VirtualSite> = []
     private var connections: [VirtualConnection] = []
     private var channels: [VirtualChannel] = []
@@ -218,7 +218,7 @@ final class VirtualNetwork {
         }
     }
 
-    /// Connections that stand.
+    /// The open connections.
     var live: [VirtualConnection] {
         self.connections.removeAll(where: \.isOver)
         return self.connections
@@ -239,8 +239,8 @@ final class VirtualNetwork {
         self.listeners["\(address)"] = nil
     }
 
-    /// A site's process is gone. Nobody listens there any more. The other ends of its connections are told, or hear
-    /// nothing more.
+    /// Removes the listeners of a process that has ended, and breaks its connections. Their other ends receive a reset
+    /// if `notifiesPeers` is true, and otherwise nothing.
     func end(_ site: VirtualSite, notifiesPeers: Bool) {
         self.listeners = self.listeners.filter { $0.value.site != site }
         for connection in self.live where connection.initiator == site || connection.acceptor == site {
@@ -251,7 +251,7 @@ final class VirtualNetwork {
         }
     }
 
-    /// Opens a connection. On the opener's loop.
+    /// Opens a connection. Must be called on the initiator's loop.
     func connect(
         from site: VirtualSite,
         address: SocketAddress,
@@ -269,7 +269,7 @@ final class VirtualNetwork {
         let end = self.time.now + UInt64(timeout.nanoseconds)
         self.time.plan(at: end, on: loop, onDropped: giveUp, giveUp)
         let half = 0...self.delayMaxMilliseconds
-        // A SYN, and what answers it.
+        // The SYN and its response.
         self.time.plan(at: self.time.now + self.random(half)) {
             guard let host = self.site(of: acceptor), !self.isPartitioned(site, host), !self.isPartitioned(host, site)
             else { return }
@@ -392,8 +392,7 @@ final class VirtualNetwork {
     }
 }
 
-/// Makes a node's links over the simulated network.
-/// One thread runs it all.
+/// Makes a node's links over the simulated network. The simulation's only thread owns it.
 struct VirtualTransport: LinkTransport, @unchecked Sendable {
     let network: VirtualNetwork
     let loop: VirtualLoop

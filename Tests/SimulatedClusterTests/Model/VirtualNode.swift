@@ -8,7 +8,7 @@ import TestSupport
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// A host with the process that runs there: a real broker with its real side of the cluster. One thread runs it all.
+/// A host and its process, which runs the production broker and cluster service. The simulation's only thread owns it.
 final class VirtualNode: @unchecked Sendable {
     let index: Int
     let name: String
@@ -45,7 +45,7 @@ final class VirtualNode: @unchecked Sendable {
     private(set) var process: Process?
     /// The number of link jobs that ended processes gave to other loops.
     private(set) var offloadedCount: UInt64 = 0
-    /// Set while a new process reads its storage and does not take part yet.
+    /// Set while a new process reads its storage, before it joins the cluster.
     private(set) var start: (loop: VirtualLoop, executor: VirtualExecutor)?
     /// Ended processes. Their loops may still hold tasks, which must not be freed earlier.
     private var earlierProcesses: [Process] = []
@@ -116,7 +116,7 @@ final class VirtualNode: @unchecked Sendable {
         get throws { try VirtualNetwork.address(ofNode: self.host, port: 1883) }
     }
 
-    /// Starts a process. The simulation is told when it takes part, or that it cannot.
+    /// Starts a process, and tells the simulation when it has joined or has failed to start.
     func begin() {
         let loop = VirtualLoop(self.simulation.time)
         let executor = VirtualExecutor(loop)
@@ -175,7 +175,7 @@ final class VirtualNode: @unchecked Sendable {
         let loops = configuration.promotion == nil ? self.simulation.shardLayout.makeLoops(first: loop) : [loop]
         configuration.shards = loops.count
         if loops.count > 1 { self.simulation.log("\(self.name) has \(loops.count) shards") }
-        // Without a disk there is something to copy all the same.
+        // A node without a disk still needs storage to replicate.
         if case .none = configuration.storage,
             let disk: any Storage = self.disk ?? (self.hasReplicas ? MemoryStorage.forReplication() : nil)
         {
@@ -202,7 +202,7 @@ final class VirtualNode: @unchecked Sendable {
         )
         try await storage?.loadRetained(into: shared)
         let shards = loop.time.onAllLoops { loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) } }
-        // Otherwise the other nodes are asked first.
+        // A node that had replicas loads its sessions only after asking its peers whether they were adopted.
         if configuration.promotion != nil || storage?.hadReplicas != true {
             try await storage?.loadSessions(into: shards, shared)
         } else {
@@ -304,14 +304,14 @@ final class VirtualNode: @unchecked Sendable {
         return replicas
     }
 
-    /// Each has a port of its own.
+    /// Each promoted replica has its own port.
     func promotedReplicaTransport(_ loop: VirtualLoop) throws -> VirtualTransport {
         self.promotedReplicaCount += 1
         let address = try VirtualNetwork.address(ofNode: self.host, port: 20_000 + self.promotedReplicaCount)
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }
 
-    /// What all its processes have counted for the alerts about lost messages.
+    /// The lost messages that all of its processes have counted for their alerts.
     var lossCounts: (inQueues: Int, onLinks: Int) {
         (self.earlierProcesses + [self.process].compactMap(\.self)).reduce((0, 0)) { sum, process in
             let discards = process.shard.shared.discards.withLock { $0 }.totals.filter(\.key.isLoss).values
@@ -319,13 +319,13 @@ final class VirtualNode: @unchecked Sendable {
         }
     }
 
-    /// The process is killed.
+    /// Kills the process.
     func end() {
         guard let process = self.process else { return }
         process.loop.isDead = true
         if self.disk != nil {
             let replicas: [any Storage] = process.failover.hostedReplicas?.stores.compactMap(\.completeStorage) ?? []
-            let promoted: [any Storage] = process.failover.promotions?.promotedStorages ?? []
+            let promoted: [any Storage] = process.failover.promotions?.promoted.values.compactMap(\.replica?.storage) ?? []
             self.storedReplicas = replicas + promoted
         }
         self.isServing = false
@@ -344,7 +344,7 @@ final class VirtualNode: @unchecked Sendable {
         }
     }
 
-    /// The world ends.
+    /// Releases all processes at the end of the simulation.
     func forget() {
         self.end()
         self.start?.loop.isDead = true
@@ -403,7 +403,7 @@ final class VirtualNode: @unchecked Sendable {
     }
 }
 
-/// Adds the node's log to the story. One thread runs it all.
+/// Adds the node's log to the trace. The simulation's only thread owns it.
 private struct TraceLog: LogHandler, @unchecked Sendable {
     let node: String
     unowned let simulation: ClusterSimulation
@@ -428,7 +428,7 @@ private struct TraceLog: LogHandler, @unchecked Sendable {
     }
 }
 
-/// Makes stand-ins on loops of their own, in the process that has the copy.
+/// Creates promoted replicas on their own loops, in the process that holds the replica.
 private struct VirtualPromotedReplicaMaker: PromotedReplicaFactory, @unchecked Sendable {
     unowned let node: VirtualNode
     let host: Broker

@@ -5,10 +5,10 @@ import NIOCore
 
 /// A data directory as its process sees it: each request takes time, and the last writes before a kill may be lost.
 struct VirtualStorage: Storage, @unchecked Sendable {
-    /// What outlives the process.
+    /// The storage that outlives the process.
     let disk: any Storage
     let loop: VirtualLoop
-    /// One thread runs it all.
+    /// The simulation's only thread owns all of this state.
     unowned let simulation: ClusterSimulation
     let delayMaxMilliseconds: Double
     let identifiers: StorageIdentifiers

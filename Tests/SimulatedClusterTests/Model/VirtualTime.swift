@@ -4,7 +4,7 @@ import NIOCore
 /// The clock of a simulated cluster, with all events to come. Events at the same time happen in the order in which they
 /// were planned.
 final class VirtualTime {
-    /// Something that is going to happen.
+    /// A scheduled event.
     final class Plan: @unchecked Sendable {
         fileprivate var time: UInt64
         /// The time without its loop's lag, so that a lagging loop still runs timers in order.
@@ -12,7 +12,7 @@ final class VirtualTime {
         fileprivate let number: UInt64
         fileprivate let loop: VirtualLoop?
         fileprivate var body: (() -> Void)?
-        /// Called instead if it never happens.
+        /// Called instead of `body` if the event is discarded.
         fileprivate var onDropped: (() -> Void)?
 
         fileprivate init(
@@ -44,14 +44,14 @@ final class VirtualTime {
 
     /// In nanoseconds. It does not begin at zero, as durations are subtracted from it.
     private(set) var now: UInt64 = 1_000_000_000_000
-    /// A binary heap, the next one first.
+    /// A binary heap, with the earliest event first.
     private var plans: [Plan] = []
     private var lastNumber: UInt64 = 0
     private var plansOfThisMoment = 0
     /// The loop whose task is running.
     private(set) var currentLoop: VirtualLoop?
 
-    /// More events than this at one moment mean that a loop never rests.
+    /// More events than this at one instant indicate a livelock.
     private static let plansOfMomentMax = 1_000_000
 
     var milliseconds: UInt64 { self.now / 1_000_000 }
@@ -75,7 +75,7 @@ final class VirtualTime {
         self.plan(at: self.now + UInt64(milliseconds * 1e6), body)
     }
 
-    /// Lets everything happen until then.
+    /// Runs all events up to `end`.
     func run(until end: UInt64) {
         while let next = self.plans.first, next.time <= end {
             self.pop()
@@ -124,7 +124,7 @@ final class VirtualTime {
         return body()
     }
 
-    /// Nothing happens any more.
+    /// Discards all remaining events.
     func end() {
         while let next = self.plans.first {
             self.pop()
@@ -160,7 +160,7 @@ final class VirtualTime {
     }
 }
 
-/// The event loop of one shard: all run in the thread that runs the simulation.
+/// The event loop of one shard. All loops run on the simulation's thread.
 final class VirtualLoop: EventLoop, @unchecked Sendable {
     let time: VirtualTime
     /// The first loop of the same process; nil for that one itself.
@@ -234,7 +234,7 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
 
     func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) {
         self.isDead = true
-        // On the only thread there is.
+        // There is only one thread, so `queue` is ignored.
         callback(nil)
     }
 }

@@ -4,7 +4,7 @@ import Protocol
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// What goes wrong, by weather.
+/// Injects the random faults of each fault profile.
 extension ClusterSimulation {
     func planFaults(milliseconds: Double) {
         if let packets = self.secondDeathAfter {
@@ -39,7 +39,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// A connection between two nodes breaks. One end is told of it, or both.
+    /// Resets a connection between two nodes, and notifies one or both ends.
     func breakLink() {
         guard self.isBusy else { return }
         let links = self.network.live.filter { connection in
@@ -47,7 +47,7 @@ extension ClusterSimulation {
         }
         guard !links.isEmpty else { return }
         let link = self.pick(links)
-        // In this weather nobody is silent for long.
+        // These profiles have no half-open links.
         let kind = Int.random(
             in: 0..<([.links, .outages, .machines].contains(self.profile) ? 8 : 10),
             using: &self.generator
@@ -75,7 +75,7 @@ extension ClusterSimulation {
         )
         self.log("\(node.name) stops for \(time / 1_000_000) ms")
         process.loop.pausedUntil = max(process.loop.pausedUntil, self.time.now + time)
-        // A link that is silent for too long is given up by one side.
+        // One side closes a link that is unresponsive for too long.
         self.hasUnresponsiveLinks = true
         self.membership.updateAllViews()
         self.time.plan(at: self.time.now + time) { [unowned self] in self.membership.updateAllViews() }
@@ -88,8 +88,8 @@ extension ClusterSimulation {
         self.membership.declareDeadFalsely(node, milliseconds: time)
     }
 
-    /// Messages are on their way to members of share groups when the members' node dies, or are sent before others know
-    /// of its death.
+    /// Publishes to share groups, so that messages are in flight when the members' node dies, or are sent before the
+    /// other nodes know of its death.
     private func publishToGroups(than dying: VirtualNode) {
         for publisher in self.clients where publisher.isOnline && publisher.node !== dying {
             guard !self.publishing[publisher.index].isEmpty else { continue }
@@ -118,7 +118,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Kills the node with most sessions, and the one that takes them over when so many packets have gone between nodes.
+    /// Kills the node with the most persistent sessions, and then its first replica node after `packets` packets
+    /// between nodes.
     private func killNodeAndReplicaNode(after packets: Int) {
         let persistentCount = { (node: VirtualNode) in self.clients.count { $0.isPersistent && $0.node === node } }
         guard let node = self.living.max(by: { persistentCount($0) < persistentCount($1) }),
@@ -138,7 +139,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Kills a node, and its clients go elsewhere. The sessions at the others are on their way when its stand-in appears.
+    /// Kills a node, whose clients connect elsewhere. The sessions of the other nodes are migrating when its replica is
+    /// promoted.
     private func killAndMigrate() {
         let dying = self.pick(self.living)
         let notifiesPeers = self.chance(70)
@@ -155,7 +157,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// The client changes nodes again soon after each time that it is connected.
+    /// The client changes nodes again soon after each CONNACK.
     private func keepMigrating(_ client: VirtualClient, until end: UInt64) {
         self.plan(in: 0...100) { [unowned self] in
             guard self.time.now < end, self.isBusy else { return }

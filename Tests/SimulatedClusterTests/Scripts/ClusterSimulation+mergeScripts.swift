@@ -85,7 +85,7 @@ extension ClusterSimulation {
         }
         self.end(roles.replicaNode, notifiesPeers: true)
         self.startAndWait(roles.replicaNode)
-        // A node that finds its successor while it starts discards all of its sessions anyway.
+        // A node that learns of its failover while it starts discards all of its sessions anyway.
         self.isolate(roles.primary)
         self.switchOn(roles.primary)
         self.runUntilViolation(milliseconds: 3_000)

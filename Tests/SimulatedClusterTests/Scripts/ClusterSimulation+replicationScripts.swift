@@ -3,8 +3,8 @@ import Protocol
 @testable import Cluster
 @testable import LocalBroker
 
-/// Scripts that each interrupt one step of replication or failover. The usual rules then check that the subscriber keeps
-/// its session and receives every acknowledged message exactly once.
+/// Scripts that each interrupt one step of replication or failover. The usual rules then check that the subscriber
+/// keeps its session and receives every acknowledged message exactly once.
 extension ClusterSimulation {
     func dieBeforeDelivery(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])

@@ -2,8 +2,8 @@
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// Scripts in which a session migrates from `primary` to `replicaNode` while `third` is isolated with a backlog for it. Nothing
-/// excuses loss or duplicates, and only a further fault excuses reordering.
+/// Scripts in which a session migrates from `primary` to `replicaNode` while `third` is isolated with a backlog for it.
+/// Nothing excuses loss or duplicates, and only a further fault excuses reordering.
 extension ClusterSimulation {
     func migrateBothWays(_ roles: Roles) {
         let other = self.join(roles.replicaNode, subscribing: ["t/0"])

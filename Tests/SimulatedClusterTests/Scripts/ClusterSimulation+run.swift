@@ -5,9 +5,9 @@ import Protocol
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// The course of a run: a start, a time with faults, and an end at which everything must be in order.
+/// The phases of a run: startup, the workload with its faults, recovery, and the final checks.
 extension ClusterSimulation {
-    /// - Returns: what is wrong; nil if all is well.
+    /// - Returns: the first violation; nil if there was none.
     func run() -> String? {
         let isAlone = self.script == .deathAfterJoin
         self.watchIdentifiers()
@@ -64,7 +64,7 @@ extension ClusterSimulation {
         self.runUntilViolation(milliseconds: seconds * 1_000)
     }
 
-    /// Frees everything, in an order in which nothing is missing too early.
+    /// Frees everything, in an order that releases nothing while it is still in use.
     private func end() {
         self.endClients()
         for node in self.nodes { node.end() }
@@ -79,9 +79,9 @@ extension ClusterSimulation {
         while self.time.now < end, self.broken == nil { self.run(milliseconds: min(100, milliseconds)) }
     }
 
-    // MARK: Looking
+    // MARK: Monitoring
 
-    /// Records from time to time whether all links are up.
+    /// Every 100 ms, records whether all links are up and runs the periodic checks.
     private func watch() {
         if self.membership.isComplete, self.living.allSatisfy({ $0.process?.hub.isInSync ?? false }) {
             let since = self.fullyLinkedSince ?? self.time.now
@@ -98,7 +98,7 @@ extension ClusterSimulation {
         self.time.plan(inMilliseconds: 100) { [unowned self] in self.watch() }
     }
 
-    /// Two sessions of a client at a time.
+    /// Detects clients that have two sessions at the same time.
     private func watchSessions() {
         for client in self.regularClients where client.isPersistent {
             let sessions = self.living.compactMap { $0.process?.session(of: client.clientID) }
@@ -112,7 +112,7 @@ extension ClusterSimulation {
         let members = self.members
         return members.allSatisfy { node in
             guard let process = node.process else { return false }
-            // Nodes that stand in for dead ones come and go.
+            // Links to promoted replicas come and go, so they are ignored.
             let links = process.hub.statistics.filter { link in members.contains { $0.name == link.peer } }
             guard links.count == members.count - 1 else { return false }
             return links.allSatisfy { link in
@@ -125,7 +125,7 @@ extension ClusterSimulation {
         }
     }
 
-    // MARK: Work
+    // MARK: Workload
 
     private func planWork(until end: UInt64) {
         for client in self.clients where !self.publishing[client.index].isEmpty {
@@ -164,7 +164,7 @@ extension ClusterSimulation {
     func roam(_ client: VirtualClient) {
         guard client.offlineUntil <= self.time.now else { return }
         if self.chance(30) {
-            // Some clients stay away for longer than the delays of their wills.
+            // Some clients stay offline for longer than the delays of their wills.
             if self.chance(40) { client.offlineUntil = self.time.now + self.random(1_000...5_000) }
             if self.chance(30) { client.sendDisconnect() } else { client.drop() }
         } else if self.waitedFor(by: client) == nil, !self.connectable.isEmpty {
@@ -174,7 +174,7 @@ extension ClusterSimulation {
 
     // MARK: The end
 
-    /// All faults are over.
+    /// Stops injecting faults, heals the network and starts all members.
     private func endFaults() {
         self.isBusy = false
         self.log("all faults are over")
@@ -184,9 +184,9 @@ extension ClusterSimulation {
         self.membership.stopFalseDeaths()
     }
 
-    /// Links come back within two seconds after the nodes have found each other. Those that start together with copies first wait
-    /// for each other's words, for two seconds more. If only one end knows that a link is broken, five seconds of silence come
-    /// first.
+    /// Links must be up within two seconds after the nodes have found each other. Nodes with replicas that start
+    /// together first wait two more seconds for each other's startup failover checks. A half-open link first takes five
+    /// seconds to time out.
     func runUntilFullyLinked() {
         guard self.broken == nil else { return }
         let deadline = self.time.now + 12_000_000_000
@@ -206,7 +206,7 @@ extension ClusterSimulation {
         }.joined(separator: ", ")
     }
 
-    /// Clients come back, and messages on their way arrive.
+    /// Waits until clients have reconnected and messages in flight have arrived.
     func settle(forMilliseconds milliseconds: Double = 3_000) {
         self.wait("all nodes accept clients") { self.members.allSatisfy(\.isServing) }
         let limit = self.time.now + 40_000_000_000
@@ -226,7 +226,7 @@ extension ClusterSimulation {
         self.runUntilViolation(milliseconds: milliseconds)
     }
 
-    /// Without faults now, each node sends messages to all subscribers.
+    /// After the faults, publishes at each node to all subscribers.
     private func probe() {
         guard self.broken == nil else { return }
         var probes: [VirtualClient] = []
@@ -256,7 +256,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// All clients leave and their sessions end. Nothing may be left of them.
+    /// Disconnects all clients and ends their sessions, and then checks that no state is left.
     private func leave() {
         guard self.broken == nil else { return }
         self.endClients()
@@ -266,7 +266,7 @@ extension ClusterSimulation {
         self.checkRetainedWills(of: connected)
         for client in self.clients where client.isPersistent || client.neverReturns { self.forget(client) }
         self.runUntilViolation(milliseconds: 15_000)
-        // A node that takes a better backup just now tells the others so.
+        // A node that has just chosen a better replica node is still telling its peers.
         for _ in 0..<10
         where self.living.contains(where: { $0.process?.hub.statistics.contains { $0.queuedMessages > 0 } == true }) {
             self.run(milliseconds: 100)
@@ -274,7 +274,7 @@ extension ClusterSimulation {
         self.checkQuiescence()
     }
 
-    /// A last connection of each client discards its session.
+    /// Discards the client's session with a final Clean Start.
     private func forget(_ client: VirtualClient) {
         let last = self.addClient(name: client.name)
         self.connect(last, to: self.pick(self.members), closingFirst: true)

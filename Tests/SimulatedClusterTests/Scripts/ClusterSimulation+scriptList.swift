@@ -1,49 +1,52 @@
-/// Sequences that random faults rarely produce. Three nodes have one replica each, and the seed chooses their disks and timing.
-/// All checks apply, and no node failure or network partition excuses a lost message.
+/// Sequences that random faults rarely produce. Unless a script says otherwise, three nodes have one replica each, and
+/// the seed chooses their disks and timing. All checks apply, and no node failure or network partition excuses a lost
+/// message.
 extension ClusterSimulation {
     enum Script: String, CaseIterable {
-        /// Copies begin by themselves when a second node joins, and the first one dies as soon as it has a backup.
+        /// Replication starts automatically when a second node joins, and the first one dies as soon as it has a
+        /// replica.
         case deathAfterJoin
-        /// A batch is lost with the connection to the backup, and the node dies soon after.
+        /// A batch is lost with the connection to the replica node, and the primary dies soon after.
         case lostBatch
-        /// A node dies with messages that its backup has not got, of its own publisher and of another node's.
+        /// A node dies with unreplicated messages from a local and a remote publisher.
         case deathBeforeReplication
-        /// A node dies with messages that its backup has, before their publisher has an answer.
+        /// A node dies with messages that are replicated, but not yet acknowledged to their publisher.
         case deathBeforeAcknowledgement
-        /// A node dies while a session leaves it, and has confirmed messages from behind their marker.
+        /// The source of a migration dies after it has confirmed messages that followed their sender's marker.
         case deathOfSource
-        /// A node dies before its backup has a session that has come to it, whose client has published meanwhile.
+        /// The destination of a migration dies before it has replicated the session, whose client has published
+        /// meanwhile.
         case deathOfDestination
-        /// A client changes sides in a cut, in the middle of QoS 2 messages.
+        /// A client changes sides of a partition in the middle of QoS 2 exchanges.
         case changeOfSides
-        /// A node is cut off for a few seconds before its backup has a session that has come to it. Another session with the same
-        /// filter leaves its copy.
+        /// The destination of a migration is isolated for a few seconds before it has replicated the session. Another
+        /// session with the same filter leaves its replica.
         case migrationBeforePartition
-        /// A node goes on without a backup, dies, and is back after its old copy was opened.
+        /// A node continues without a replica, dies, and returns after its outdated replica was promoted.
         case staleReplicaPromoted
-        /// A node dies after it has changed backups, and the former one still has a copy.
+        /// A node dies after it has changed replica nodes, and the former one still has a replica.
         case formerReplicaNode
-        /// A node dies while a move between the two others waits for its marker.
+        /// A node dies while a migration between the two others waits for its marker.
         case lostMarker
-        /// A marker reaches the new owner, and the old owner takes its sender for dead for a moment.
+        /// A marker reaches the destination of a migration, and the source briefly declares its sender dead.
         case earlyMarker
-        /// A node has answered a claim, and takes the one that asks for dead before the answer is there.
+        /// A node responds to a claim, and declares the claimant dead before the response has arrived.
         case lostResponse
-        /// A node dies just after a member of a share group has left it, with messages that its copy still has.
+        /// A node dies just after a member of a share group has left it, with messages that its replica still has.
         case migratedMember
         /// Messages for share groups are in flight to a node that is killed.
         case groupsAtDeath
-        /// The same, but the node is only cut off, and its copy is opened.
+        /// As `groupsAtDeath`, but the node is only isolated, and its replica is promoted.
         case groupsInPartition
-        /// The same, but its host is gone for longer than others keep anything for it.
+        /// As `groupsAtDeath`, but the host is gone for longer than its peers keep a backlog for it.
         case groupsInLongOutage
         /// A node dies with QoS 2 messages for a connected subscriber that are not yet replicated.
         case deathBeforeDelivery
         /// A node dies after receiving a PUBREC that is not yet replicated.
         case deathBeforeRelease
-        /// The target of a migration dies before it has replicated the session, so the source must still have it.
+        /// The destination of a migration dies before it has replicated the session, so the source must still have it.
         case unreplicatedMigration
-        /// The target has replicated the session, but dies before the source learns of that.
+        /// The destination has replicated the session, but dies before the source learns of that.
         case unconfirmedMigration
         /// A client claims its session from a promoted replica that is not yet linked with the publisher's node.
         case claimBeforeLink
@@ -145,7 +148,7 @@ extension ClusterSimulation {
         case restartAfterAdoption
         /// The destination of a migration dies after the arriving session has taken messages for its share group.
         case arrivingMember
-        /// A client acknowledges messages while another node is silent and not yet declared dead.
+        /// A client acknowledges messages while another node is unresponsive and not yet declared dead.
         case unresponsiveBystander
         /// A client acknowledges messages while the source of its migration may still have them on disk.
         case acknowledgedAfterMigration
@@ -279,7 +282,7 @@ extension ClusterSimulation {
             }
         }
 
-        /// By whose rules it is judged.
+        /// The fault profile whose rules apply to the script.
         var profile: FaultProfile {
             switch self {
             case .lostBatch, .deathBeforeReplication, .deathBeforeAcknowledgement, .lostMarker, .migratedMember,

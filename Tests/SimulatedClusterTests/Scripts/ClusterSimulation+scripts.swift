@@ -149,7 +149,8 @@ extension ClusterSimulation {
         self.wait("the first node has a backup", stepMilliseconds: 1) {
             self.replicaNode(of: primary) != nil && second.process?.hub.isInSync == true
         }
-        // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
+        // A real node takes time to promote a replica. If it is alone by then and has not started replication, its
+        // clients do not wait.
         if second.process?.failover.hasReplicas(primary.name) != true {
             self.reportViolation("the backup has not begun with copies")
         }
@@ -161,7 +162,7 @@ extension ClusterSimulation {
     private func loseBatch(_ roles: Roles) {
         self.join(roles.primary, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.primary, isPersistent: false)
-        // A comparison of the copy would mend it. One table is compared each second, so the seed decides which one is next.
+        // Verifying the replica would repair it. One table is verified each second, so the seed decides which is next.
         self.time.run(until: self.time.now + self.random(0...6_000))
         self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.send(3, by: publisher)
@@ -298,7 +299,7 @@ extension ClusterSimulation {
         self.membership.suspectFalsely(roles.third, by: roles.primary)
         self.run(milliseconds: 1)
         self.network.healAll()
-        // The rules excuse the order for a client that moves while a living node is taken for dead.
+        // The general rules excuse reordering for a client that migrates while a running node is declared dead.
         self.wait("the client has all messages", milliseconds: 3_000) {
             self.ledger.received(by: subscriber.index).count == 6
         }
@@ -309,7 +310,7 @@ extension ClusterSimulation {
     }
 
     private func loseResponse(_ roles: Roles) {
-        // The client's last node is waited for, though the session there has ended.
+        // The claim waits for the client's last node, although the session there has ended.
         let client = self.join(roles.third, isPersistent: false)
         client.resumes = true
         client.drop()
@@ -355,7 +356,7 @@ extension ClusterSimulation {
         if script == .groupsInLongOutage { self.run(milliseconds: 31 * 60_000) }
     }
 
-    // MARK: Their steps
+    // MARK: Shared steps
 
     func replicaNode(of node: VirtualNode) -> VirtualNode? {
         let name = node.process?.links.replication?.inSync.first?.name
@@ -375,7 +376,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Connects a new client, which connects again only when the script says so, or is over.
+    /// Connects a new client, which reconnects only when the script says so or has ended.
     @discardableResult
     func join(
         _ node: VirtualNode,
