@@ -3,13 +3,6 @@ import DunlinBridge
 import DunlinBridgeCore
 import DunlinControl
 import Gossip
-import NIOCore
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 
 /// Connects bridge placement to the cluster's links and membership.
 struct BridgePeers: BridgeCluster {
@@ -22,11 +15,6 @@ struct BridgePeers: BridgeCluster {
         }
     }
 
-    /// A request without fields can always be encoded.
-    private static let request: ByteBuffer = ByteBuffer(
-        bytes: (try? ControlMessage.encode(ControlMessage.Request(command: Request.command, body: Request()))) ?? []
-    )
-
     let cluster: ClusterService
     let gossip: GossipNode
     let feed: MemberFeed
@@ -34,7 +22,7 @@ struct BridgePeers: BridgeCluster {
     let storedMembers: Set<String>
 
     func poll() async -> (responses: [PlacementPeers.Response], absences: PeerActivityTracker.AbsentPeers) {
-        let peerResponses: [PeerResponse] = await self.cluster.query(Self.request)
+        let results = await self.cluster.send(Request())
         // Membership is read after the request, so that a death during it counts at once.
         let members: [Member] = await self.gossip.members()
         var absences: PeerActivityTracker.AbsentPeers = PeerActivityTracker.AbsentPeers(
@@ -49,8 +37,7 @@ struct BridgePeers: BridgeCluster {
                 continue
             }
             if member.state != .alive { absences.unreachable.insert(member.name) }
-            let outcome: PeerResponse.Outcome = peerResponses.first { $0.name == member.name }?.outcome ?? .unlinked
-            let reports: [String: PlacementReport]? = Self.reports(in: outcome)
+            let reports = results.first { $0.node == member.name }.flatMap { Self.reports(in: $0.outcome) }
             // A member that still responds was declared dead by mistake.
             guard member.isReachable || reports != nil else { continue }
             responses.append(PlacementPeers.Response(node: member.name, bootEpoch: epoch, reports: reports))
@@ -64,19 +51,13 @@ struct BridgePeers: BridgeCluster {
         for await _ in events { onChange() }
     }
 
-    /// - Returns: nil if the peer did not respond.
-    static func reports(in outcome: PeerResponse.Outcome) -> [String: PlacementReport]? {
-        typealias ResponseMessage = ControlMessage.Response<Request.Response>
+    /// - Returns: nil if the peer gave no readable response.
+    static func reports(in outcome: PeerResult<Request>.Outcome) -> [String: PlacementReport]? {
         switch outcome {
-        case .unresponsive, .unlinked:
-            return nil
-        case .response(let line):
-            // An unreadable response counts as none. Releases without bridges return an error instead of a body.
-            let response: ResponseMessage? = try? JSONDecoder().decode(
-                ResponseMessage.self,
-                from: Data(line.readableBytesView)
-            )
-            return response.map { $0.body?.bridges ?? [:] }
+        case .response(let body): body.bridges
+        // Releases without bridges return an error instead of a body.
+        case .refused: [:]
+        case .unreadable, .unresponsive, .unlinked: nil
         }
     }
 }

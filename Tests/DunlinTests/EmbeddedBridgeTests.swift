@@ -149,9 +149,10 @@ struct EmbeddedBridgeTests {
         let line = await ControlRouter(release: "old").respond(
             Array(#"{"version":1,"command":"bridge-placement"}"#.utf8)
         )
-        #expect(BridgePeers.reports(in: .response(ByteBuffer(bytes: line))) == [:])
+        let refusal = PeerResponse(name: "old", outcome: .response(ByteBuffer(bytes: line)))
+        #expect(BridgePeers.reports(in: PeerResult<BridgePeers.Request>(refusal).outcome) == [:])
         #expect(BridgePeers.reports(in: .unresponsive) == nil)
-        #expect(BridgePeers.reports(in: .response(ByteBuffer(string: "{"))) == nil)
+        #expect(BridgePeers.reports(in: .unreadable) == nil)
     }
 
     @Test("the default queue size depends on the data directory")

@@ -26,7 +26,7 @@ extension ClusterNode {
     var dismissHandler: @Sendable (DismissRequest) async throws -> DismissRequest.Response {
         { [service = self.healthService, status = self.statusCollector] request in
             if let problem: String = request.problem { throw ControlFailure(problem) }
-            return try await request.forward(from: status, own: await service.dismiss(request))
+            return await request.forward(from: status, own: await service.dismiss(request))
         }
     }
 

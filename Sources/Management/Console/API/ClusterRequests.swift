@@ -3,12 +3,6 @@ import Dunlin
 import DunlinControl
 import NIOCore
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// Sends control requests to this node and its peers through one interface.
 struct ClusterRequests: Sendable {
     let node: ClusterNode
@@ -39,17 +33,16 @@ struct ClusterRequests: Sendable {
         of name: String? = nil
     ) async throws(ConsoleProblem) -> Request.Response {
         guard let name, name != self.node.name else {
-            return try self.body(of: ByteBuffer(bytes: await self.router.respond(self.line(request))), request)
+            let line = ByteBuffer(bytes: await self.router.respond(request.encodedLine()))
+            return try Self.body(of: PeerResult<Request>(PeerResponse(name: self.node.name, outcome: .response(line))))
         }
-        let response = await self.node.cluster?.query(ByteBuffer(bytes: self.line(request)), of: name).first
-        switch response?.outcome {
-        case .response(let line) where self.isUnsupported(Request.self, line):
-            throw ConsoleProblem(UnavailableNode(name: name, reason: .old))
-        case .response(let line): return try self.body(of: line, request)
-        case .unresponsive: throw ConsoleProblem(UnavailableNode(name: name, reason: .unresponsive))
-        case .unlinked: throw ConsoleProblem(UnavailableNode(name: name, reason: .unlinked))
-        case nil: throw ConsoleProblem(.notFound, "There is no node '\(name)' in the cluster.")
+        guard let result = await self.node.cluster?.send(request, to: name).first else {
+            throw ConsoleProblem(.notFound, "There is no node '\(name)' in the cluster.")
         }
+        if let reason = result.failure.map(self.reported), reason != .failed {
+            throw ConsoleProblem(UnavailableNode(name: name, reason: reason))
+        }
+        return try Self.body(of: result)
     }
 
     /// Asks one node, or all nodes concurrently. `names` must list either one node or all of them.
@@ -81,45 +74,18 @@ struct ClusterRequests: Sendable {
     func sendToOthers<Request: ControlRequest>(
         _ request: Request
     ) async -> (responses: [(node: String, body: Request.Response)], missing: [UnavailableNode]) {
-        var responses: [(node: String, body: Request.Response)] = []
-        var missing: [UnavailableNode] = []
-        for peer in await self.node.cluster?.query(ByteBuffer(bytes: self.line(request))) ?? [] {
-            switch peer.outcome {
-            case .response(let line):
-                if let response = try? self.body(of: line, request) {
-                    responses.append((peer.name, response))
-                } else {
-                    let isOld: Bool = self.isUnsupported(Request.self, line)
-                    missing.append(UnavailableNode(name: peer.name, reason: isOld ? .old : .failed))
-                }
-            case .unresponsive: missing.append(UnavailableNode(name: peer.name, reason: .unresponsive))
-            case .unlinked: missing.append(UnavailableNode(name: peer.name, reason: .unlinked))
-            }
-        }
-        return (responses, missing)
+        let (responses, missing) = PeerResult<Request>.split(await self.node.cluster?.send(request) ?? [])
+        return (responses, missing.map { UnavailableNode(name: $0.name, reason: self.reported($0.reason)) })
     }
 
-    private func isUnsupported(_ request: (some ControlRequest).Type, _ line: ByteBuffer) -> Bool {
-        guard self.reportsOldPeers else { return false }
-        typealias Failure = ControlMessage.Response<[String: String]>
-        let failure: Failure? = try? JSONDecoder().decode(Failure.self, from: Data(line.readableBytesView))
-        return request.isUnsupported(error: failure?.error)
+    private func reported(_ reason: UnavailableNode.Reason) -> UnavailableNode.Reason {
+        reason == .old && !self.reportsOldPeers ? .failed : reason
     }
 
-    private func line<Request: ControlRequest>(_ request: Request) -> [UInt8] {
-        // Requests consist of strings and numbers, which can always be encoded.
-        (try? ControlMessage.encode(ControlMessage.Request(command: Request.command, body: request))) ?? []
-    }
-
-    private func body<Request: ControlRequest>(
-        of line: ByteBuffer,
-        _: Request
+    private static func body<Request: ControlRequest>(
+        of result: PeerResult<Request>
     ) throws(ConsoleProblem) -> Request.Response {
-        let response = try? JSONDecoder().decode(
-            ControlMessage.Response<Request.Response>.self,
-            from: Data(line.readableBytesView)
-        )
-        if let body = response?.body { return body }
-        throw ConsoleProblem(.notPossible, response?.error ?? "The node's response could not be parsed.")
+        if let body = result.body { return body }
+        throw ConsoleProblem(.notPossible, result.error ?? "The node's response could not be parsed.")
     }
 }

@@ -77,7 +77,7 @@ package final class AlertMonitor: Sendable {
         async let survey: BridgeSurvey = BridgeSurvey.take(from: node)
         async let others: AlertsRequest.Response = Self.queryPeers(of: node)
         let comparison: Task<CheckRequest.Response, any Error>? = check.map(self.recentCheck)
-        let peers: AlertsRequest.Response = try await others
+        let peers: AlertsRequest.Response = await others
         let dead = await AbsentMembers(gossip: node.gossip, cluster: node.cluster).dead
         let bridges: BridgeListRequest.Response = await survey.list
         return AlertsRequest.Response(
@@ -106,15 +106,15 @@ package final class AlertMonitor: Sendable {
         }
     }
 
-    private static func queryPeers(of node: StatusCollector) async throws -> AlertsRequest.Response {
+    private static func queryPeers(of node: StatusCollector) async -> AlertsRequest.Response {
         var request: AlertsRequest = AlertsRequest()
         request.local = true
-        let (responses, missing) = try await node.queryPeers(request, within: Self.peerTimeout)
+        let (responses, missing) = await node.queryPeers(request, within: Self.peerTimeout)
         var result = AlertsRequest.Response(items: responses.flatMap(\.body.items), nodes: missing)
         let old: Set<String> = Set(missing.filter { $0.reason == .old }.map(\.name))
         guard !old.isEmpty else { return result }
         // Most alerts of a release that does not compute them follow from its status.
-        for (name, status) in try await node.queryPeers(StatusRequest()).responses where old.contains(name) {
+        for (name, status) in await node.queryPeers(StatusRequest()).responses where old.contains(name) {
             var condition = NodeCondition(status: status, time: Self.time)
             if let corruption: StorageSection.Corruption = status.storage?.corruption {
                 condition.losses.add(corruption, at: nil)

@@ -48,8 +48,8 @@ package struct DismissRequest: ControlRequest {
     }
 
     /// Sends the request to the other nodes, and adds their responses to this node's.
-    package func forward(from node: StatusCollector, own: Response) async throws -> Response {
-        let (responses, missing) = try await node.queryPeers(self, within: .seconds(5))
+    package func forward(from node: StatusCollector, own: Response) async -> Response {
+        let (responses, missing) = await node.queryPeers(self, within: .seconds(5))
         return Response(
             items: own.items + responses.flatMap(\.body.items),
             problems: own.problems + responses.flatMap(\.body.problems) + missing.map(\.explanation)
@@ -64,6 +64,6 @@ package struct AlertsChangedRequest: ControlRequest {
 
     package static func send(from node: StatusCollector) async {
         // A peer that misses this finds the change in its next survey.
-        _ = try? await node.queryPeers(Self(), within: .seconds(1))
+        _ = await node.queryPeers(Self(), within: .seconds(1))
     }
 }

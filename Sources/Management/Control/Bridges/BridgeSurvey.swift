@@ -1,5 +1,4 @@
 import Cluster
-import NIOCore
 
 /// Every node's answer to `BridgesRequest`, from which `node bridges` and `node check` are computed.
 package struct BridgeSurvey: Sendable {
@@ -10,27 +9,22 @@ package struct BridgeSurvey: Sendable {
     private var reports: [String: [Item]]
     private var missing: [UnavailableNode] = []
 
-    init(node: String, items: [Item], peers: [PeerResponse]) {
+    init(node: String, items: [Item], peers: [PeerResult<BridgesRequest>]) {
         self.node = node
         self.reports = [node: items]
         for peer in peers {
-            if let items: [Item] = BridgesRequest.items(in: peer) {
-                self.reports[peer.name] = items
+            if let reason = peer.failure, reason != .old {
+                self.missing.append(UnavailableNode(name: peer.node, reason: reason))
             } else {
-                let reason: UnavailableNode.Reason =
-                    switch peer.outcome {
-                    case .unresponsive: .unresponsive
-                    case .unlinked: .unlinked
-                    case .response: .failed
-                    }
-                self.missing.append(UnavailableNode(name: peer.name, reason: reason))
+                // A release without bridges has no items.
+                self.reports[peer.node] = peer.body?.items ?? []
             }
         }
     }
 
     /// Asks this node and all its peers.
     package static func take(from status: StatusCollector) async -> BridgeSurvey {
-        let peers: [PeerResponse] = await status.cluster?.query(ByteBuffer(bytes: BridgesRequest.request)) ?? []
+        let peers = await status.cluster?.send(BridgesRequest()) ?? []
         return BridgeSurvey(node: status.identity.name, items: await status.bridges(), peers: peers)
     }
 

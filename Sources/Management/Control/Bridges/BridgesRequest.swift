@@ -1,12 +1,3 @@
-package import Cluster
-import NIOCore
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// Asks one node about its bridges. `BridgeListRequest` combines the answers for operators.
 package struct BridgesRequest: ControlRequest {
     package static let command: String = "local-bridges"
@@ -99,25 +90,4 @@ package struct BridgesRequest: ControlRequest {
     }
 
     package init() {}
-
-    /// The question as `ClusterService.query` sends it.
-    package static var request: [UInt8] {
-        // A question without fields can always be encoded.
-        (try? ControlMessage.encode(ControlMessage.Request(command: Self.command, body: Self()))) ?? []
-    }
-
-    /// - Returns: The peer's items, or nil if they are unknown. A release without bridges has no items.
-    package static func items(in peer: PeerResponse) -> [Item]? {
-        switch peer.outcome {
-        case .unresponsive, .unlinked: return nil
-        case .response(let line):
-            // An unreadable response counts as no response.
-            let response: ControlMessage.Response<Response>? = try? JSONDecoder().decode(
-                ControlMessage.Response<Response>.self,
-                from: Data(line.readableBytesView)
-            )
-            if response?.error?.hasSuffix("'\(Self.command)'") == true { return [] }
-            return response?.body?.items
-        }
-    }
 }

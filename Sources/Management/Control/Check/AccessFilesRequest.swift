@@ -1,6 +1,5 @@
 package import Cluster
 package import LocalBroker
-import NIOCore
 
 /// Asks a peer for digests of its password and ACL files, which `node check` compares.
 package struct AccessFilesRequest: ControlRequest {
@@ -13,14 +12,13 @@ package struct AccessFilesRequest: ControlRequest {
         of node: String,
         broker: Broker,
         cluster: ClusterService
-    ) async throws -> [CheckRequest.Difference] {
-        let request: [UInt8] = try ControlMessage.encode(ControlMessage.Request(command: Self.command, body: Self()))
-        async let peers: [PeerResponse] = cluster.query(ByteBuffer(bytes: request))
+    ) async -> [CheckRequest.Difference] {
+        async let peers: [PeerResult<AccessFilesRequest>] = cluster.send(AccessFilesRequest())
         let own: AccessFileReport = broker.accessFileReport()
-        return await peers.sorted { $0.name < $1.name }.flatMap { (peer: PeerResponse) -> [CheckRequest.Difference] in
-            guard let report: AccessFileReport = peer.body(Response.self) else { return [] }
-            return Self.compare(report, of: peer.name, with: own, of: node).map {
-                CheckRequest.Difference(kind: .files, node: peer.name, other: node, message: $0)
+        return await peers.flatMap { (peer: PeerResult<AccessFilesRequest>) -> [CheckRequest.Difference] in
+            guard let report = peer.body else { return [] }
+            return Self.compare(report, of: peer.node, with: own, of: node).map {
+                CheckRequest.Difference(kind: .files, node: peer.node, other: node, message: $0)
             }
         }
     }

@@ -16,9 +16,9 @@ package struct MediumRequest: ControlRequest {
     package init() {}
 
     /// The warnings of this node and its peers; nil if there are none.
-    package static func warnings(of node: StatusCollector) async throws -> [String]? {
+    package static func warnings(of node: StatusCollector) async -> [String]? {
         let responses =
-            [Response(of: node.identity)] + (try await node.queryPeers(MediumRequest())).responses.map(\.body)
+            [Response(of: node.identity)] + (await node.queryPeers(MediumRequest())).responses.map(\.body)
         let warnings = responses.compactMap(\.warning)
         return warnings.isEmpty ? nil : warnings
     }

@@ -2,12 +2,6 @@ import Cluster
 import Gossip
 import NIOCore
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// The result of a request to a peer.
 enum DirectoryResponse: Sendable {
     case response(DirectorySyncRequest.Response)
@@ -43,26 +37,9 @@ struct LinkedDirectoryPeers: DirectoryPeers {
     }
 
     func send(_ request: DirectorySyncRequest, of peer: String) async -> DirectoryResponse {
-        typealias RequestMessage = ControlMessage.Request<DirectorySyncRequest>
-        typealias ResponseMessage = ControlMessage.Response<DirectorySyncRequest.Response>
-        // Strings and integers can always be encoded.
-        guard
-            let line: [UInt8] = try? ControlMessage.encode(
-                RequestMessage(command: DirectorySyncRequest.command, body: request)
-            )
-        else { return .failed }
-        switch await self.cluster.queryWithFullTimeout(ByteBuffer(bytes: line), of: peer, within: Self.timeout(request))
-        {
-        case .unresponsive, .unlinked: return .failed
-        case .response(let buffer):
-            // The decoding error is dropped, because it could quote a record.
-            let response: ResponseMessage? = try? JSONDecoder().decode(
-                ResponseMessage.self,
-                from: Data(buffer.readableBytesView)
-            )
-            if let body: DirectorySyncRequest.Response = response?.body { return .response(body) }
-            return DirectorySyncRequest.isUnsupported(error: response?.error) ? .unsupported : .failed
-        }
+        let result = await self.cluster.sendWithFullTimeout(request, to: peer, within: Self.timeout(request))
+        if let body = result.body { return .response(body) }
+        return result.failure == .old ? .unsupported : .failed
     }
 
     /// A response with records may need a long time on a slow network.

@@ -95,7 +95,7 @@ package final class ImportReceiver: Sendable {
     private func sessionsOnPeers(_ sessions: [ImportedSession]) async throws -> [Int: String] {
         guard !sessions.isEmpty else { return [:] }
         let request = SessionsRequest(clients: sessions.map(\.clientID))
-        let (responses, missing) = try await self.status.queryPeers(request, within: .seconds(20))
+        let (responses, missing) = await self.status.queryPeers(request, within: .seconds(20))
         guard missing.isEmpty else {
             throw ControlFailure(
                 "cannot tell which sessions exist: \(missing.map(\.explanation).joined(separator: ", "))"

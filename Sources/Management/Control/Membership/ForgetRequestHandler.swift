@@ -6,12 +6,6 @@ package import Logging
 import NIOCore
 import Support
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// Executes `node forget`.
 package struct ForgetRequestHandler: Sendable {
     private struct Responses: Sendable {
@@ -42,7 +36,7 @@ package struct ForgetRequestHandler: Sendable {
     package func respond(_ request: ForgetRequest) async throws -> ForgetRequest.Response {
         let name: String = request.name
         try await self.requireDeparted(name)
-        var responses: Responses = try await self.sendToAll(ForgetLocallyRequest(name: name, isDryRun: false))
+        var responses: Responses = await self.sendToAll(ForgetLocallyRequest(name: name, isDryRun: false))
         var confirmed: [String] = []
         for (node, response) in responses.byNode {
             if response.isLive { responses.failures[node] = .failed } else { confirmed.append(node) }
@@ -58,7 +52,7 @@ package struct ForgetRequestHandler: Sendable {
     }
 
     package func respond(_ request: BacklogRequest) async throws -> BacklogRequest.Response {
-        let responses: Responses = try await self.sendToAll(ForgetLocallyRequest(name: request.name, isDryRun: true))
+        let responses: Responses = await self.sendToAll(ForgetLocallyRequest(name: request.name, isDryRun: true))
         return BacklogRequest.Response(messages: responses.byNode.values.compactMap(\.backlog).reduce(0, &+))
     }
 
@@ -112,7 +106,7 @@ package struct ForgetRequestHandler: Sendable {
             """
         )
         guard name.utf8.count <= GossipNode.memberNameBytesMax else { throw unknown }
-        let responses: Responses = try await self.sendToAll(ForgetLocallyRequest(name: name, isDryRun: true))
+        let responses: Responses = await self.sendToAll(ForgetLocallyRequest(name: name, isDryRun: true))
         if let witness: String = responses.byNode.filter({ $0.value.isLive }).keys.min() {
             throw Self.liveMemberFailure(name, seenBy: witness)
         }
@@ -128,20 +122,14 @@ package struct ForgetRequestHandler: Sendable {
         )
     }
 
-    private func sendToAll(_ request: ForgetLocallyRequest) async throws -> Responses {
-        let line: [UInt8] = try ControlMessage.encode(
-            ControlMessage.Request(command: ForgetLocallyRequest.command, body: request)
-        )
+    private func sendToAll(_ request: ForgetLocallyRequest) async -> Responses {
         async let local: ForgetLocallyRequest.Response = self.respondLocally(request)
-        let peers: [PeerResponse] = await self.cluster?.query(ByteBuffer(bytes: line), within: Self.peerTimeout) ?? []
+        let peers = await self.cluster?.send(request, within: Self.peerTimeout) ?? []
         var responses: Responses = Responses()
         responses.byNode[self.node] = await local
         for peer in peers {
-            switch peer.outcome {
-            case .response(let buffer): Self.record(buffer, from: peer.name, in: &responses)
-            case .unresponsive: responses.failures[peer.name] = .unresponsive
-            case .unlinked: responses.failures[peer.name] = .unlinked
-            }
+            if let body = peer.body { responses.byNode[peer.node] = body }
+            responses.failures[peer.node] = peer.failure
         }
         // A member is not a link peer if either node runs with `--link-port off`.
         let members: [Member] = await self.gossip.members()
@@ -150,20 +138,5 @@ package struct ForgetRequestHandler: Sendable {
             responses.failures[member.name] = .unlinked
         }
         return responses
-    }
-
-    private static func record(_ buffer: ByteBuffer, from peer: String, in responses: inout Responses) {
-        typealias ResponseMessage = ControlMessage.Response<ForgetLocallyRequest.Response>
-        let response: ResponseMessage? = try? JSONDecoder().decode(
-            ResponseMessage.self,
-            from: Data(buffer.readableBytesView)
-        )
-        if let body: ForgetLocallyRequest.Response = response?.body {
-            responses.byNode[peer] = body
-        } else if ForgetLocallyRequest.isUnsupported(error: response?.error) {
-            responses.failures[peer] = .old
-        } else {
-            responses.failures[peer] = .failed
-        }
     }
 }

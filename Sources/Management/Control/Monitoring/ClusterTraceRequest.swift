@@ -28,7 +28,7 @@ package struct ClusterTraceRequest: ControlRequest {
         var own = TraceRequest(id: self.id)
         own.afterByNode = self.after
         // Earlier releases have no `afterByNode`, and return all that they have kept.
-        let (peers, missing) = try await status.queryPeers(own)
+        let (peers, missing) = await status.queryPeers(own)
         var response = Response(next: self.after ?? [:], warnings: missing.map(\.explanation))
         for (node, part) in peers + [(status.identity.name, try await own.respond(on: status))] {
             let known: UInt64 = response.next.updateValue(part.next, forKey: node) ?? 0
@@ -48,7 +48,7 @@ package struct ClusterTraceRequest: ControlRequest {
         }
         .map(\.element)
         guard self.after == nil else { return response }
-        let others: [(node: String, body: ClientRequest.Response)] = try await status.queryPeers(
+        let others: [(node: String, body: ClientRequest.Response)] = await status.queryPeers(
             ClientRequest(id: self.id)
         ).responses
         let isHere: Bool = await status.broker.details(of: self.id)?.client.connected != nil

@@ -15,9 +15,7 @@ package final class PeerStatisticsRecorder: Sendable {
 
     /// Fetches the latest sample of each peer.
     package func update(on status: StatusCollector) async {
-        // The request has no fields that could fail to encode.
-        let samples: [(node: String, body: SampleRequest.Response)] =
-            (try? await status.queryPeers(SampleRequest()))?.responses ?? []
+        let samples = await status.queryPeers(SampleRequest()).responses
         let now: Double = self.now
         self.histories.withLock { histories in
             histories = histories.filter { now - ($0.value.previous?.time ?? 0) < Self.retentionSeconds }

@@ -26,7 +26,7 @@ package struct DeleteSessionRequest: ControlRequest {
             throw ControlFailure("a share group has no session; use \"\(ProgramName.current) queue purge\"")
         }
         let request = QueueSizeRequest(queue: self.id)
-        let (peers, missing) = try await status.queryPeers(request, within: .seconds(3))
+        let (peers, missing) = await status.queryPeers(request, within: .seconds(3))
         let own: (node: String, body: QueueSizeRequest.Response) = (
             status.identity.name, await request.respond(by: status.broker)
         )

@@ -122,7 +122,7 @@ package struct QueueRequest: ControlRequest {
         }
         let request = QueueSizeRequest(queue: self.queue)
         async let own: QueueSizeRequest.Response = request.respond(by: status.broker)
-        let (peers, missing) = try await status.queryPeers(request, within: .seconds(3))
+        let (peers, missing) = await status.queryPeers(request, within: .seconds(3))
         let holders: [(node: String, body: QueueSizeRequest.Response)] = (peers + [(status.identity.name, await own)])
             .filter { $0.body.count != nil }
         guard !holders.isEmpty else {

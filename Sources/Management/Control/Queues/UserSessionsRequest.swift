@@ -16,7 +16,7 @@ package struct UserSessionsRequest: ControlRequest {
     package func respond(on status: StatusCollector) async throws -> Response {
         var request = ClientsRequest(search: nil, state: nil, limit: ClientsRequest.limitDefault, after: nil)
         request.user = self.user
-        let (peers, missing) = try await status.queryPeers(request, within: .seconds(3))
+        let (peers, missing) = await status.queryPeers(request, within: .seconds(3))
         let own: (node: String, body: ClientsRequest.Response) = (
             status.identity.name, try await request.respond(by: status.broker)
         )

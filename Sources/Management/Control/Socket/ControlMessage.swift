@@ -68,6 +68,12 @@ package protocol ControlRequest: Codable, Sendable {
 }
 
 extension ControlRequest {
+    /// The request as a `ControlRouter` reads it.
+    package func encodedLine() -> [UInt8] {
+        // Requests consist of strings and finite numbers, which can always be encoded.
+        (try? ControlMessage.encode(ControlMessage.Request(command: Self.command, body: self))) ?? []
+    }
+
     /// Whether a node's error says that it does not know this command. The protocol has no error codes, so this matches
     /// the words that all releases share.
     package static func isUnsupported(error: String?) -> Bool {

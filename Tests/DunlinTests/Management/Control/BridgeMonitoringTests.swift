@@ -26,7 +26,7 @@ struct BridgeMonitoringTests {
             let line = try ControlMessage.encode(ControlMessage.Response(body: BridgesRequest.Response(items: [item])))
             return PeerResponse(name: item.node, outcome: .response(ByteBuffer(bytes: line)))
         }
-        return BridgeSurvey(node: own.node, items: [own], peers: responses + peers)
+        return BridgeSurvey(node: own.node, items: [own], peers: (responses + peers).map { PeerResult($0) })
     }
 
     @Test("a bridge is listed once, with its active node, all queues and no internal fields")
@@ -52,7 +52,7 @@ struct BridgeMonitoringTests {
 
     @Test("the check reports different and missing settings, including on earlier releases")
     func differences() async throws {
-        let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest.request)
+        let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest().encodedLine())
         let survey = try self.survey(
             self.item("a", .standby, settings: "other"),
             self.item("b", .connecting),
