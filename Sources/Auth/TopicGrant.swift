@@ -17,7 +17,6 @@ public struct TopicGrant: Sendable, Hashable {
         self.subscribe = subscribe
     }
 
-    /// The first invalid filter.
     package var invalidFilter: String? {
         (self.publish + self.subscribe).first { !TopicPattern.isValid(Array($0.utf8)) }
     }

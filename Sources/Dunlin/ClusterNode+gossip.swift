@@ -48,7 +48,6 @@ extension ClusterNode {
         return gossip
     }
 
-    /// Adds a gossip tag to this node.
     package func addTag(_ name: String, _ value: String) async throws {
         try await self.gossip?.addTag(name, value)
     }

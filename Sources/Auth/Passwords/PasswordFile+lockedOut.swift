@@ -23,7 +23,6 @@ extension PasswordFile {
         return named + (rest > 0 ? ["\(path): \(rest) more users cannot log in for similar reasons"] : [])
     }
 
-    /// A word, quoted for a shell.
     private static func shellQuoted(_ text: String) -> String {
         let isPlain = text.utf8.allSatisfy { byte in
             switch byte {

@@ -208,7 +208,7 @@ final class ClientConnection: ChannelInboundHandler {
         let span = buffer.readableBytesSpan
         guard let frame = try FrameScanner.next(in: span, from: 0, maximumPacketSize: 128 * 1024) else { return }
         var version = self.connect.version
-        // A server that knows only MQTT 3 answers in its own form, which is two bytes long.
+        // A server that knows only MQTT 3 responds in its own form, which is two bytes long.
         if version == .v5, frame.type == .connAck, frame.end - frame.bodyStart == 2 { version = .v311 }
         let packet = try PacketDecoder.decode(frame, in: span, version: version, from: .server)
         self.buffer.moveReaderIndex(forwardBy: frame.end)

@@ -5,7 +5,6 @@ import Protocol
 struct DisconnectCause: Sendable {
     /// How long the accepted connection lasted, in seconds; nil if it was never accepted.
     var servedSeconds: Double?
-    /// The server's reason code.
     var reason: ReasonCode?
     /// The description for logs and errors.
     var text: String

@@ -27,7 +27,6 @@ struct ClientQueue: OutgoingQueue {
         return message
     }
 
-    /// Removes and returns the matching messages.
     mutating func removeAll(where shouldRemove: (OutgoingMessage) -> Bool) -> [OutgoingMessage] {
         var removed: [OutgoingMessage] = []
         self.messages.removeAll { message in

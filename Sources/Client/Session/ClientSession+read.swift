@@ -196,7 +196,6 @@ extension ClientSession {
         self.incomingMessages.finish(incoming, reason: reason)
     }
 
-    /// Sends the acknowledgements that are due.
     mutating func sendAcknowledgements() {
         guard let negotiated else { return }
         while let ack = self.incomingMessages.nextAcknowledgement() {

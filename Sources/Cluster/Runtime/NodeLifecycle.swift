@@ -39,7 +39,7 @@ package struct NodeLifecycle: Sendable {
     }
 
     package static let syncTimeout: TimeAmount = .seconds(2)
-    /// How long the migration of offline clients' sessions may go on without progress.
+    /// How long the migration of offline clients' sessions may continue without progress.
     package static let handoverTimeout: TimeAmount = .seconds(15)
     /// How much of that may be spent on adopting the sessions of a node that has just failed.
     private static let adoptionTimeout: TimeAmount = .seconds(8)

@@ -7,7 +7,7 @@ import NIOCore
 extension VirtualAddressService {
     /// Enough for keepalived to move the address after failed readiness checks alone.
     private static let moveTimeMax: TimeAmount = .seconds(6)
-    /// Lets the last packets reach the clients, and lets the host answer theirs.
+    /// Lets the last packets reach the clients, and lets the host respond to theirs.
     private static let disconnectTime: Duration = .milliseconds(30)
 
     func respond(_ request: SwitchoverRequest, on node: StatusCollector) async throws -> SwitchoverRequest.Response {

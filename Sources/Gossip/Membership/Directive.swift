@@ -61,7 +61,7 @@ package struct GossipStatistics: Sendable, Equatable {
     package var oversized = 0
     /// Encrypted packets that were received before.
     package var replayed = 0
-    /// Requests that were not answered, so that forged requests cannot flood a third party. Either the response would
+    /// Requests that got no response, so that forged requests cannot flood a third party. Either the response would
     /// be larger than the packet or a second response to it, the target of an indirect ping is not a member, or a rate
     /// limit was reached.
     package var unanswered = 0

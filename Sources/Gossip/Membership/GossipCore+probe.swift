@@ -250,7 +250,7 @@ extension GossipCore {
         }
         guard self.deadCount > self.settings.deadMax else { return }
         let dead = self.peers.values.filter { $0.state == .dead }
-        // A member that never answered may be forged, and must not push out a real one.
+        // A member that never responded may be forged, and must not push out a real one.
         let rank = { (peer: Peer) in (peer.roundTrip == nil ? 0 : 1, peer.since, peer.name) }
         let oldest = dead.sorted { rank($0) < rank($1) }
         for peer in oldest.prefix(dead.count - self.settings.deadMax) { self.forget(peer.name) }

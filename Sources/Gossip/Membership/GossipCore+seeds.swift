@@ -9,7 +9,7 @@ struct Seed: Sendable {
     /// Streams that are open to its addresses.
     var inFlight = 0
     var hasResponded = false
-    /// One of the addresses answered in this attempt.
+    /// One of the addresses responded in this attempt.
     var respondedInAttempt = false
     var unresponsiveSince: NIODeadline?
     var lastNotice: NIODeadline?

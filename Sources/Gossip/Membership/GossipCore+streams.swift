@@ -83,7 +83,7 @@ extension GossipCore {
         var response: [UInt8]?
         switch message {
         case .pushPull(let exchange):
-            // The answer is this node's table as it was before the merge.
+            // The response is this node's table as it was before the merge.
             self.statistics.exchanges += 1
             let isBack = self.detectEarlierStart(exchange)
             response = self.table(isJoin: exchange.isJoin)

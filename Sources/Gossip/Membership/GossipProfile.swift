@@ -3,7 +3,7 @@ package import NIOCore
 /// The timing of the membership protocol. Members of one cluster may use different profiles, and Serf agents keep their
 /// own timing.
 package struct GossipProfile: Sendable, Equatable {
-    /// The time between two rounds of probes, and the time a member has to answer one, directly or through others.
+    /// The time between two rounds of probes, and the time a member has to respond to one, directly or through others.
     package var probeInterval: TimeAmount
     /// How long a direct ping may take before others are asked to try.
     package var probeTimeout: TimeAmount

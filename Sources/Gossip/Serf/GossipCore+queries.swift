@@ -123,7 +123,7 @@ extension GossipCore {
         self.concludeQuery()
     }
 
-    /// Sends the query again, directly, to members that have not answered, or ends it.
+    /// Sends the query again, directly, to members that have not responded, or ends it.
     mutating func continueQuery() {
         guard var running = self.serf.running, running.nextDeadline <= self.now else { return }
         if running.deadline > self.now {

@@ -47,7 +47,7 @@ extension GossipCore {
         self.settings.allowsPublicAddresses || self.peers.values.contains { $0.address == requester }
     }
 
-    /// Sends an answer directly, and through as many other members as the query asks for.
+    /// Sends a response directly, and through as many other members as the query asks for.
     private mutating func respond(_ query: SerfQuery, _ response: SerfQueryResponse, to requester: NodeAddress) {
         let payload = response.encoded()
         self.respond(payload, to: requester)
@@ -128,7 +128,7 @@ extension GossipCore {
         }
         let total = keyResponse.keys.count
         var response = SerfQueryResponse(to: source.query, from: self.name, payload: keyResponse.encoded())
-        // Long keys and a long name may not fit together. The answer then leaves keys out and says so, as agents do.
+        // Long keys and a long name may not fit together. The response then leaves keys out and says so, as agents do.
         while response.encoded().count > self.responseBytesMax, !keyResponse.keys.isEmpty {
             keyResponse.keys.removeLast()
             keyResponse.remark = "truncated key list response, showing first \(keyResponse.keys.count) of \(total) keys"

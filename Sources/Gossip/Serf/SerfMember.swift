@@ -1,6 +1,6 @@
-/// A member in Serf's form: the answer to an agent that finds its name taken.
+/// A member in Serf's form: the response to an agent that finds its name taken.
 struct SerfMember: Sendable {
-    /// The agent's query; its payload is the name. The agent stays if most of the answers have its own address.
+    /// The agent's query; its payload is the name. The agent stays if most of the responses have its own address.
     static let queryName = "_serf_conflict"
 
     /// Serf's own numbers.

@@ -74,7 +74,7 @@ struct SerfQuery: Equatable, Sendable {
     var isBroadcast: Bool { self.flags & Self.noBroadcastFlag == 0 }
 }
 
-/// A member's answer, sent directly to the node that asked.
+/// A member's response, sent directly to the node that asked.
 struct SerfQueryResponse: Equatable, Sendable {
     /// Time and identifier of the query.
     var time: UInt64 = 0

@@ -17,7 +17,7 @@ struct SerfState: Sendable {
     var responseLimit = WindowedRateLimit(limit: 8, in: .seconds(1))
     /// A further limit for responses to non-members.
     var nonMemberResponseLimit = WindowedRateLimit(limit: 2, in: .seconds(1))
-    /// This node's own query, while members answer it; one at a time.
+    /// This node's own query, while members respond to it; one at a time.
     var running: RunningQuery?
 }
 
@@ -49,7 +49,7 @@ struct RunningQuery: Sendable {
     var nextAttempt: NIODeadline
     /// Every transmission of the query. A response must match one of them.
     var sent: Set<SeenMessages.Entry> = []
-    /// Members that have yet to answer.
+    /// Members that have yet to respond.
     var waiting: Set<String>
     var responses: [String: KeyResponse] = [:]
 

@@ -195,7 +195,7 @@ package final class GossipNode: Sendable {
     /// Applies an operation to the keys of all members, including Serf agents. This node goes first. If it fails, no
     /// other member is asked.
     ///
-    /// - Returns: what each member answered, after a few seconds at most.
+    /// - Returns: each member's response, after a few seconds at most.
     /// - Throws: `KeyRefusal` if this node refuses, `startedWithoutKeys`, `closed`.
     package func performOnKeys(_ operation: KeyOperation) async throws -> KeyReport {
         guard self.isEncrypted else { throw GossipError.startedWithoutKeys }

@@ -113,7 +113,7 @@ extension GossipShell {
 /// A query sent by this node, and the promise for its outcome.
 struct PendingKeyQuery {
     let promise: EventLoopPromise<KeyReport>
-    /// This node's own answer, by its name.
+    /// This node's own response, by its name.
     var own: [String: KeyResponse] = [:]
 }
 
@@ -121,7 +121,7 @@ struct PendingKeyQuery {
 package struct KeyReport: Sendable, Equatable {
     /// By member.
     package var responses: [String: KeyResponse]
-    /// Members that did not answer in time.
+    /// Members that did not respond in time.
     package var unresponsive: [String]
 }
 

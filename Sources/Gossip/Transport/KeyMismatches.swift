@@ -3,7 +3,7 @@ internal import NIOCore
 /// Decides whether a node without live peers is excluded from its cluster by its cluster key.
 ///
 /// A mismatch does not show which side has the right key. The node yields to two or more other nodes, and to a single
-/// node that was running first, so that a misconfigured newcomer cannot take a lone survivor out of service. Only
+/// node that was running first, so that a misconfigured new node cannot take a lone survivor out of service. Only
 /// responses from seeds and known members count against the node, because anyone can send it a request.
 struct KeyMismatches: Sendable {
     private struct Mismatch: Sendable {
@@ -54,7 +54,7 @@ struct KeyMismatches: Sendable {
         // One node can respond at both an IPv4 and an IPv6 address.
         let ipv4Count: Int = current.keys.count(where: { $0.isIPv4 })
         if max(ipv4Count, current.count - ipv4Count) > 1 { return true }
-        // A newcomer that never contacts this node, such as a seed without a join list, will not yield.
+        // A new node that never contacts this node, such as a seed without a join list, will not yield.
         let otherYields: Bool = self.wasContacted && current.values.allSatisfy { $0.isNewAddress }
         return !hasJoined && !otherYields
     }

@@ -25,7 +25,7 @@ extension GossipMessage {
     }
 
     /// An ack without the field for a payload, which every reader takes as empty. It is smaller than any ping that
-    /// names its target, so no answer is larger than its request.
+    /// names its target, so no response is larger than its request.
     static func shortAck(_ sequence: UInt32) -> [UInt8] {
         var writer = MessagePackWriter(type: .ack)
         writer.writeMap(count: 1)

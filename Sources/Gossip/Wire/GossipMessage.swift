@@ -10,7 +10,7 @@ enum GossipMessage: Equatable, Sendable {
     case user([UInt8])
     /// Streams only.
     case pushPull(PushPull)
-    /// Streams only: the peer says why it does not answer.
+    /// Streams only: the peer says why it does not respond.
     case error(String)
 }
 
@@ -20,7 +20,7 @@ struct PingSource: Equatable, Sendable {
     var address: [UInt8] = []
     var port: UInt16 = 0
 
-    /// The address to answer to, if the sender named one.
+    /// The address to respond to, if the sender named one.
     var reply: NodeAddress? { self.port == 0 ? nil : NodeAddress(bytes: self.address, port: self.port) }
 }
 
@@ -31,7 +31,7 @@ struct Ping: Equatable, Sendable {
     var source = PingSource()
 }
 
-/// Asks the receiver to ping a third node and to pass its answer on.
+/// Asks the receiver to ping a third node and to pass its response on.
 struct IndirectPing: Equatable, Sendable {
     var sequence: UInt32 = 0
     var target = ""
@@ -43,7 +43,7 @@ struct IndirectPing: Equatable, Sendable {
     var source = PingSource()
 }
 
-/// The body of a suspect or dead message: `from` says that `node`, as of `incarnation`, does not answer or is gone. A
+/// The body of a suspect or dead message: `from` says that `node`, as of `incarnation`, does not respond or is gone. A
 /// dead message from the node itself is its own leave.
 struct Accusation: Equatable, Sendable {
     var incarnation: UInt32 = 0
@@ -94,7 +94,7 @@ struct VersionVector: Equatable, Sendable {
         self.init(Array(bytes[0..<6]))
     }
 
-    /// Answers a ping over a stream.
+    /// Responds to a ping over a stream.
     var takesStreamPing: Bool { self.bytes[1] >= 3 }
     /// Sends a nack when asked for one.
     var sendsNack: Bool { self.bytes[1] >= 4 }

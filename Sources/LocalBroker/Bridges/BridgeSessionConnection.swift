@@ -47,7 +47,7 @@ package final class BridgeSessionConnection {
         return all.sorted { $0.filter < $1.filter }
     }
 
-    /// Sets how many messages may be in flight. With 0 the link is parked: the broker only answers packets.
+    /// Sets how many messages may be in flight. With 0 the link is parked: the broker only responds to packets.
     package func setWindow(_ window: Int) {
         let wasParked: Bool = self.connection.isParked
         self.connection.isParked = window <= 0

@@ -1,7 +1,7 @@
 /// Decodes and encodes text files.
 ///
 /// It reads UTF-8 and UTF-16, with or without a byte order mark. It does not guess other encodings, such as legacy code
-/// pages: each invalid ("damaged") byte becomes a private-use character. A parser can then report invalid bytes where
+/// pages: each invalid byte becomes a private-use character. A parser can then report invalid bytes where
 /// they matter, and those in a comment are written back unchanged.
 package enum FileText {
     /// The error message for invalid text.

@@ -66,7 +66,7 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 16_385)])
     }
 
-    /// Answers a ping first, if there is one.
+    /// Responds to a ping first, if there is one.
     private func receivesMessage(_ rig: SpliceRig) -> Bool {
         let packets = rig.toRemote()
         guard packets == [.pingReq] else { return !packets.isEmpty }

@@ -46,7 +46,7 @@ import Testing
         #expect(rig.notices.contains(.withholding(nil)))
     }
 
-    /// Returns the accepted topics and filters, or nil after a close, which discards pending answers.
+    /// Returns the accepted topics and filters, or nil after a close, which discards pending responses.
     private func serve(_ rig: SpliceRig, closingOn denied: String) -> Set<String>? {
         var names: Set<String> = []
         while case let batch = rig.toRemote(), !batch.isEmpty {

@@ -26,7 +26,7 @@ final class SpliceRig {
     private var remotePackets: [Packet] = []
 
     /// - Parameters:
-    ///   - starts: whether to answer the first local ping and discard the output so far.
+    ///   - starts: whether to respond to the first local ping and discard the output so far.
     ///   - fetchesRetained: whether a resumed connection subscribes again for the remote's retained messages.
     init(
         _ version: ProtocolVersion = .v5,
@@ -86,7 +86,7 @@ final class SpliceRig {
         if self.splice.onRemoteProgress(now: self.now) { self.collect() }
     }
 
-    /// Delivers several reads before the local broker answers any request for a retry that they cause.
+    /// Delivers several reads before the local broker responds to any request for a retry that they cause.
     func fromRemote(reads: [ArraySlice<UInt8>]) {
         self.defersRetries = true
         for bytes in reads { self.fromRemote(bytes: bytes) }

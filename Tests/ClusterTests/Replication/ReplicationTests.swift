@@ -200,7 +200,7 @@ struct ReplicationTests {
             let keeper = replicaNode.state.value.failover.hostedReplicas
             keeper?.detach("a") { _ in ended.continuation.yield(keeper?.stores.count ?? -1) }
         }.get()
-        // The primary has reconnected and been turned away.
+        // The primary has reconnected and been refused.
         #expect(
             try await eventually { log.lines(with: "closing replication connection", "superseded").count > 1 }
         )
@@ -346,7 +346,6 @@ struct ReplicationTests {
 }
 
 extension Storage {
-    /// All the values that are replicated.
     func replicatedValues() async throws -> [StoredValue] {
         var all: [StoredValue] = []
         for table in ReplicatedChanges.tables {

@@ -12,7 +12,7 @@ final class AcknowledgingClient: Sendable {
         var retain: Bool
     }
 
-    /// CONNECT was refused, or never answered.
+    /// CONNECT was refused, or got no response.
     struct Refusal: Error {
         var reason: ReasonCode?
     }

@@ -88,7 +88,6 @@ final class FaultyStorage: Storage {
 }
 
 extension Storage {
-    /// All values of a table.
     func all(_ table: StorageTable) async throws -> [StoredValue] {
         var all: [StoredValue] = []
         while true {

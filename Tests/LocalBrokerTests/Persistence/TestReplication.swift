@@ -20,7 +20,7 @@ final class TestReplication: StorageReplication {
     private let store = MemoryStorage()
     private let state: Mutex<State>
 
-    /// - Parameter pageOf: the number of values to request per page, or nil to request no pages.
+    /// - Parameter countMax: the number of values to request per page, or nil to request no pages.
     init(pageOf countMax: Int? = nil) {
         self.state = Mutex(State(wanted: countMax.map { StorageRead(table: .settings, after: nil, limit: $0) }))
     }

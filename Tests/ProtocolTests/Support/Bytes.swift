@@ -30,7 +30,6 @@ extension Result {
     }
 }
 
-/// The frame at an offset.
 func scan(_ input: [UInt8], from offset: Int = 0, limit: Int = .max) throws(ProtocolError) -> Frame? {
     try FrameScanner.next(in: input.span.bytes, from: offset, maximumPacketSize: limit)
 }

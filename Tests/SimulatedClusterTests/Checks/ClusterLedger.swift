@@ -76,7 +76,6 @@ struct ClusterLedger {
         var hasWaited = false
         /// Its connection attempts, in order.
         var visits: [Visit] = []
-        /// When it was disconnected.
         var disconnectTimes: [UInt64] = []
         var received: [Receipt] = []
         /// When it received deletions of retained messages, which have no payload to identify them. By topic.
@@ -278,7 +277,6 @@ struct ClusterLedger {
         self.wills[last].closedAt = time
     }
 
-    /// A client begins to connect.
     mutating func onConnecting(_ client: Int, at time: UInt64) {
         self.endWill(of: client, at: time, .replaced)
         for index in self.wills.indices where self.wills[index].client == client && self.wills[index].nextAt == nil {

@@ -2,8 +2,8 @@ package import NIOCore
 
 /// Sends PUBREL for every packet identifier that another copy of the local session may have left at the remote.
 ///
-/// MQTT cannot list those identifiers, but a server answers every PUBREL. [MQTT-4.3.3-11] No message may be published
-/// until the sweep is finished.
+/// MQTT cannot list those identifiers, but a server responds to every PUBREL. [MQTT-4.3.3-11] No message may be
+/// published until the sweep is finished.
 package struct ReleaseSweep: Sendable {
     /// Limits a write to 64 KiB, and a sweep to four round trips.
     static let outstandingMax: Int = 16_384

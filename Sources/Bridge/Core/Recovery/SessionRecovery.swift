@@ -77,7 +77,7 @@ package struct SessionRecovery: Sendable {
         self.packetIDMax = packetIDMax
     }
 
-    /// The remote does not answer PUBREL for unknown identifiers, so the next connection goes without a sweep.
+    /// The remote does not respond to PUBREL for unknown identifiers, so the next connection goes without a sweep.
     package var isSweepRefused: Bool { self.failedSweeps >= Self.failedSweepsMax }
 
     /// Clean Start is the last resort, because it also discards the messages that the remote has queued.

@@ -8,7 +8,7 @@ import Protocol
 struct CompletionOrder {
     private static let openMax: Int = 1_024
 
-    /// The number of PUBREL packets that the local broker has yet to answer.
+    /// The number of PUBREL packets that the local broker has yet to acknowledge.
     private(set) var releases: Int = 0
     private var unreleased: Int = 0
     private var newest: UInt16 = 0

@@ -14,7 +14,7 @@ struct IncomingFlow {
     private let allowsRetain: Bool
     private var rewriter: PublishRewriter
     var refresh: RetainedRefresh = RetainedRefresh()
-    /// One queue for QoS 1 and one for QoS 2, which the local broker may answer at different speeds.
+    /// One queue for QoS 1 and one for QoS 2, which the local broker may acknowledge at different speeds.
     private var queues: [InflightQueue] = [InflightQueue(), InflightQueue()]
     private var completions: CompletionOrder = CompletionOrder()
     /// The local broker had no room for a message, which the remote broker resends only on a new connection.
@@ -28,7 +28,7 @@ struct IncomingFlow {
         self.allowsRetain = announced.retainAvailable ?? true
     }
 
-    /// The number of packets whose answers depend on the local broker.
+    /// The number of packets whose responses depend on the local broker.
     var unacknowledged: Int { self.queues[0].entries.count + self.queues[1].entries.count + self.completions.releases }
 
     /// Larger packets are not buffered. The margin allows for a topic that a rule shortens.

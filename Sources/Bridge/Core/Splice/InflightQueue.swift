@@ -2,7 +2,7 @@ import DequeModule
 import NIOCore
 import Protocol
 
-/// Packets that await an answer, in the order in which they were sent. Topics are kept for reporting rejections.
+/// Packets that await a response, in the order in which they were sent. Topics are kept for reporting rejections.
 struct InflightQueue {
     struct Entry {
         let packetID: UInt16
@@ -12,7 +12,7 @@ struct InflightQueue {
         var qos: QoS = .exactlyOnce
         var size: Int = 0
         var payloadBytes: Int = 0
-        /// The position in the remote output after the packet that awaits an answer.
+        /// The position in the remote output after the packet that awaits a response.
         var outputEnd: Int64 = 0
         var topicPosition: Int64 = 0
         var topicBytes: Int = 0

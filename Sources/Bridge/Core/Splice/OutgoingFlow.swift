@@ -6,7 +6,7 @@ import Protocol
 /// A message that must wait is held here, so that the acknowledgements behind it can still be read. QoS 0
 /// messages are held separately, and overtake the others.
 struct OutgoingFlow {
-    /// The ping that precedes a message that is sent singly. Its answer shows that no earlier packet causes a close.
+    /// The ping that precedes a message that is sent singly. Its response shows that no earlier packet causes a close.
     enum Probe: Equatable {
         case unsent
         case waiting(until: NIODeadline)
@@ -292,7 +292,7 @@ struct OutgoingFlow {
         return false
     }
 
-    /// Answers the local broker for a message that the remote broker will not acknowledge.
+    /// Responds to the local broker for a message that the remote broker will not acknowledge.
     private static func acknowledge(_ view: PublishView, _ effects: inout SpliceEffects) {
         switch view.qos {
         case .atMostOnce: break

@@ -10,7 +10,7 @@ struct OutgoingHandshakes {
     /// Unanswered PUBREL packets that followed no PUBLISH on this connection.
     private var separateReleases: Set<UInt16> = []
     var refused: RefusedMessages
-    /// The latest answer refused this message. Some brokers close the connection after a refusal.
+    /// The latest response refused this message. Some brokers close the connection after a refusal.
     private var lastRefusal: (message: PoisonSearch.Identity, time: NIODeadline)?
     /// The position in the output after the latest accepted message.
     private var acceptedEnd: Int64 = 0
@@ -73,7 +73,7 @@ struct OutgoingHandshakes {
     mutating func onAcknowledgement(_ ack: SpliceAck, _ effects: inout SpliceEffects) -> Bool {
         guard let index = self.queue.index(of: ack.packetID) else { return false }
         let entry: InflightQueue.Entry = self.queue.entries[index]
-        // A repeated PUBREC must not be answered before the local broker has stored the first one.
+        // A repeated PUBREC must not be acknowledged before the local broker has stored the first one.
         guard entry.awaits == ack.kind else { return entry.awaits != .pubAck }
         // A PUBREL travels behind later messages, so their acknowledgements show that it is making progress.
         let oldest: InflightQueue.Entry = self.queue.entries[0]

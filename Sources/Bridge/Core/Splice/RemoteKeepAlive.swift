@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// Sends pings, and detects a remote broker that has stopped answering or reading.
+/// Sends pings, and detects a remote broker that has stopped responding or reading.
 struct RemoteKeepAlive {
     /// Nil if keep-alive is off.
     private let interval: TimeAmount?

@@ -233,7 +233,7 @@ struct RemoteRequests {
         return publish.qos == .atMostOnce ? nil : publish.packetID
     }
 
-    /// Handles a SUBACK, UNSUBACK or PUBACK, and ignores one that answers no request.
+    /// Handles a SUBACK, UNSUBACK or PUBACK, and ignores one that matches no request.
     mutating func onAcknowledgement(
         _ type: PacketType,
         _ packetID: UInt16,

@@ -45,7 +45,7 @@ package struct Splice {
     private var undecodedKibibytes: Int = 0
     private var isLocalWritable: Bool = true
     private var isRemoteWritable: Bool = true
-    /// The number of remote packets that have required an answer since the remote socket became full.
+    /// The number of remote packets that have required a response since the remote socket became full.
     private var responsesWhileFull: Int = 0
     private let hasHealthWill: Bool
 
@@ -217,7 +217,7 @@ package struct Splice {
         return true
     }
 
-    /// Answers `SpliceNotice.retry` with the PUBLISH packets.
+    /// Responds to `SpliceNotice.retry` with the PUBLISH packets.
     package mutating func onRetry(_ packets: ByteBuffer, now: NIODeadline) {
         guard self.beginEvent(at: now) else { return }
         self.outgoing.onRetry(packets)
@@ -442,7 +442,7 @@ package struct Splice {
         guard !self.isSweeping else { return }
         self.phase = .starting
         self.phaseDeadline = self.effects.now + Self.phaseTimeout
-        // The answer ends the starting phase if nothing is queued.
+        // The response ends the starting phase if nothing is queued.
         ShortPackets.writePingReq(into: &self.effects.local)
     }
 
@@ -498,7 +498,7 @@ package struct Splice {
 
     private mutating func startTimeouts(now: NIODeadline) {
         guard self.isLocalWritable else {
-            // The remote's answers are not being read.
+            // The remote's responses are not being read.
             self.outgoing.handshakes.resetTimeout()
             return self.keepAlive.resetTimeout()
         }

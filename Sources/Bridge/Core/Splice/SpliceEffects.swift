@@ -37,7 +37,7 @@ package enum SpliceNotice: Equatable, Sendable {
     case retainedReceived
     /// The remote broker has this many more of the retained QoS 0 messages.
     case retainedConfirmed(Int)
-    /// The local broker's answer to a packet that the shell wrote.
+    /// The local broker's response to a packet that the shell wrote.
     case localPacket(Packet)
 }
 

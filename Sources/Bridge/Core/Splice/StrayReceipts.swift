@@ -1,10 +1,11 @@
 import NIOCore
 import Protocol
 
-/// Answers PUBREC packets that belong to no message of this connection.
+/// Responds to PUBREC packets that belong to no message of this connection.
 ///
 /// A broker that resumes a session may repeat a PUBREC before the message has been resent. An immediate PUBREL would
-/// make it accept the resent message as a new one, so the answer waits until the local broker has resent its messages.
+/// make it accept the resent message as a new one, so the response waits until the local broker has resent its
+/// messages.
 struct StrayReceipts {
     private let mayPrecedeMessage: Bool
     private var packetIDs: Set<UInt16> = []

@@ -46,7 +46,7 @@ final class BridgeEndpoint: ChannelInboundHandler {
         guard version == .v5, frame.type == .connAck, frame.end - frame.bodyStart == 2 else {
             return try PacketDecoder.decode(frame, in: bytes, version: version, from: .server)
         }
-        // Only MQTT 3 has a CONNACK of this length. Such a server has misread the CONNECT, whatever it answers.
+        // Only MQTT 3 has a CONNACK of this length. Such a server has misread the CONNECT, whatever its return code.
         return .connAck(ConnAck(sessionPresent: false, reason: .unsupportedProtocolVersion))
     }
 

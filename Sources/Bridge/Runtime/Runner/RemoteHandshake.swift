@@ -18,7 +18,7 @@ final class RemoteHandshake: TransportDelegate {
     /// A proxy without an upstream, or a TLS 1.3 server that rejects the certificate, closes just after accepting.
     private static let probeDuration: TimeAmount = .seconds(1)
 
-    /// A CONNECT was sent without an answer, to any of the host's addresses.
+    /// A CONNECT was sent without a response, to any of the host's addresses.
     private(set) var isConnAckMissing: Bool = false
 
     private let server: ServerAddress

@@ -363,7 +363,7 @@ final class RunnerShell {
         case .retainedConfirmed(let count):
             local.link.confirmRetained(count: count)
         case .retry:
-            // `SpliceShell` answers it.
+            // `SpliceShell` responds to it.
             break
         case .localPacket(let packet):
             local.onPacket(packet)

@@ -47,7 +47,6 @@ package struct PromotionCore: Sendable {
         var isPresumed: Bool = false
     }
 
-    /// The state of a promoted replica.
     private enum PromotionState: Sendable {
         case promoted
         case adopting

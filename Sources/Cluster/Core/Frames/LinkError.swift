@@ -12,7 +12,7 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
         case unexpectedFrame
         /// The first bytes are not a hello, so the initiator is not a Dunlin node.
         case notALink
-        /// The peer answered the hello with a refusal.
+        /// The peer responded to the hello with a refusal.
         case refused
         /// The two ends have no version of the protocol in common.
         case version

@@ -17,7 +17,6 @@ package struct RelayRequest: Hashable, Sendable {
     }
 }
 
-/// The relay's response.
 package enum RelayResponse: UInt8, Hashable, Sendable {
     /// The relay has reached the target, and forwards all further bytes.
     case accepted = 0

@@ -6,7 +6,7 @@
 package struct ConnectionCursor: Sendable {
     /// The frame that is about to be sent.
     package enum Occasion: Sendable {
-        /// Messages, retained messages, or control messages other than batches of claims and their answers.
+        /// Messages, retained messages, or control messages other than batches of claims and their responses.
         case messages
         case heartbeat
         case other

@@ -10,7 +10,7 @@ package struct LinkConnector: Hashable, Sendable {
     package enum Ending: Hashable, Sendable {
         /// The host has refused the connection, so no process listens on the port.
         case connectionRefused
-        /// The peer's address answered with the peer's name and another boot epoch: the process has been replaced.
+        /// The peer's address responded with the peer's name and another boot epoch: the process has been replaced.
         case restarted
         /// The peer has announced that it is stopping. That is no proof of death; gossip reports whether it has left.
         case peerStopping

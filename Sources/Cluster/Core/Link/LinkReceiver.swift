@@ -16,7 +16,7 @@ package struct LinkReceiver: Hashable, Sendable {
     package private(set) var highest: UInt64 = 0
     /// The number of the next record on this connection; `nil` until the peer has sent its position.
     private var next: UInt64?
-    /// The sequence number in the answer to this connection's hello.
+    /// The sequence number in the response to this connection's hello.
     private var helloSequence: UInt64 = 0
     /// Set after a restart of this node. It may have processed more than `highest`, because not every message is
     /// stored.

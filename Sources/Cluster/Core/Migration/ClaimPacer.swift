@@ -22,7 +22,7 @@ package struct ClaimPacer<Claim> {
         let peers: Int
         let awaited: Int
 
-        /// - Parameter awaited: the number of peers that have not answered the latest claim.
+        /// - Parameter awaited: the number of peers that have not responded to the latest claim.
         package init(peers: Int, awaited: Int) {
             self.peers = peers
             self.awaited = awaited
@@ -30,7 +30,7 @@ package struct ClaimPacer<Claim> {
 
         /// A minority of unresponsive peers must not slow down all clients.
         var isRoundOpen: Bool { self.awaited * 2 > self.peers }
-        /// Peers that are still busy with the last batch would not answer another one sooner.
+        /// Peers that are still busy with the last batch would not respond to another one sooner.
         var batchSize: Int { self.isRoundOpen ? 512 : min(64, max(8, 4 * self.peers)) }
         /// Unless the cluster is overloaded, this delay and the wait for a bypass add up to less than 250 ms.
         var delayMax: TimeAmount { self.isRoundOpen ? self.burstDuration : min(self.burstDuration, .milliseconds(120)) }

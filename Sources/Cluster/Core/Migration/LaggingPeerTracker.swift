@@ -5,8 +5,8 @@ import NIOCore
 /// A migration needs a marker from every node (see `MigrationCore`), but a client cannot wait for a network partition to
 /// end. A node whose marker is missing is a *lagging peer*. It does not know that the session has left, and keeps
 /// addressing messages to the source. The source therefore keeps the session's *residual routes* (`ResidualRouteTable`),
-/// collects this *backlog*, and forwards it in a `rest` message. It stores the backlog in a *residual queue* until the
-/// destination confirms it (`ResidualQueues`).
+/// collects this *backlog*, and forwards it in a `residual` message. It stores the backlog in a *residual queue* until
+/// the destination confirms it (`ResidualQueues`).
 ///
 /// The invariant: the session accepts no message directly from a lagging peer until it has that peer's backlog. These
 /// messages are thus also queued once and in order.
@@ -29,7 +29,7 @@ import NIOCore
 ///
 /// Special cases and failures:
 /// - The marker reaches the destination while the session is still arriving. The backlog is then sent before `taken`
-///   (`MigrationCore+earlyRests.swift`).
+///   (`MigrationCore+earlyResiduals.swift`).
 /// - The session migrates again. The backlog follows it from node to node, and a source completes its own only when it
 ///   has that of the previous source. Until then the peer is *unsettled*, and is not asked for another marker.
 /// - The lagging peer itself claims the session. Its claim waits until the session accepts its messages.
@@ -40,8 +40,8 @@ import NIOCore
 /// - The destination has left or is dead. The source requests the marker itself, and redirects the backlog to that one
 ///   session. A node that receives a backlog for a session that it no longer has also redirects it.
 ///
-/// This type holds the destination's state and keeps its indexes consistent. `MigrationCore+stragglers.swift` chooses
-/// the destination's actions, and `MigrationCore+leftovers.swift` those of the source.
+/// This type holds the destination's state and keeps its indexes consistent. `MigrationCore+laggingPeers.swift` chooses
+/// the destination's actions, and `MigrationCore+residualRoutes.swift` those of the source.
 struct LaggingPeerTracker: Sendable {
     typealias Key = MigrationCore.MigrationKey
     typealias HeldClaim = (from: String, claim: MigrationMessage.Claim)

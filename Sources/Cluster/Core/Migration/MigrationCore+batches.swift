@@ -2,14 +2,14 @@ package import NIOCore
 
 /// Shortcuts for the common case in which a peer has nothing to do with a claimed session.
 extension MigrationCore {
-    /// Whether the answer to a claim for this client depends only on the broker.
+    /// Whether the response to a claim for this client depends only on the broker.
     func isUninvolved(with clientID: String) -> Bool {
         self.offers == nil && self.handedOff[clientID] == nil && !self.claims.contains(client: clientID)
             && !self.outgoing.contains(client: clientID) && !self.late.hasBypass(for: clientID)
             && !self.laggingPeerTracker.hasMigration(of: clientID)
     }
 
-    /// Replaces `onMessage` and `onFenced` if this node has no session. The caller sends the answer.
+    /// Replaces `onMessage` and `onFenced` if this node has no session. The caller sends the response.
     ///
     /// - Returns: false, without any effect, if this node is involved. A separate query would make the shell copy the
     ///   core.
@@ -21,7 +21,7 @@ extension MigrationCore {
         return true
     }
 
-    /// Equivalent to the answer `none` for each claim.
+    /// Equivalent to the response `none` for each claim.
     package mutating func onNoSessions(_ numbers: [UInt64], from peer: String, now: NIODeadline) -> [Action] {
         self.onHeard(peer)
         let node: NodeID = self.peers.presumedID(of: peer)
@@ -38,7 +38,7 @@ extension MigrationCore {
     }
 }
 
-/// One peer's answer `none` to a batch of claims.
+/// One peer's response `none` to a batch of claims.
 ///
 /// These usually await the same peers, so they can share the storage of their sets, which also makes comparisons cheap.
 private struct EarlyResponse {
@@ -53,7 +53,7 @@ private struct EarlyResponse {
 }
 
 extension MigrationCore.Claim {
-    /// Records the answer if several others are outstanding, so that it cannot decide anything.
+    /// Records the response if several others are outstanding, so that it cannot decide anything.
     fileprivate mutating func record(_ response: inout EarlyResponse) -> Bool {
         guard self.awaited.count > 2, !self.isOverdue, self.incoming.isEmpty, self.replicas.isEmpty,
             !self.paging.isActive

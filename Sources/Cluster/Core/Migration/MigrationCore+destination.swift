@@ -71,7 +71,7 @@ extension MigrationCore {
             isNew: isNew,
             awaited: queriesPeer ? [peer] : [],
             deadline: now + self.settings.responseTimeout,
-            // After a partition the answer may queue behind a backlog, and starting again would only add to the load.
+            // After a partition the response may queue behind a backlog, and starting again would only add to the load.
             holders: [peer: now + self.settings.holderTimeout],
             isOffered: isNew
         )

@@ -41,7 +41,7 @@ extension MigrationCore {
         self.claims[number]?.holders = [:]
     }
 
-    /// Some nodes have not answered in time. From now on the claim waits only for those that may have the session.
+    /// Some nodes have not responded in time. From now on the claim waits only for those that may have the session.
     mutating func onUnresponsive(_ number: UInt64, _ claim: Claim, _ now: NIODeadline) -> [Action] {
         guard claim.awaitedUntil.map({ $0 <= now }) == true else { return [] }
         self.claims[number]?.isOverdue = true

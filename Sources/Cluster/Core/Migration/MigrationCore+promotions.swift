@@ -3,14 +3,14 @@ package import NIOCore
 
 /// Claims and migrations during a failover.
 ///
-/// A client may reconnect before the replica with its session is promoted. The replica node therefore sends `copy`
+/// A client may reconnect before the replica with its session is promoted. The replica node therefore sends `replica`
 /// ahead of its response to the claim. If the primary does not respond, the claim then waits for the promoted replica,
 /// until `promotedReplicaTimeout` after the primary's death. It waits equally long for any unresponsive node, which might hold
 /// the replica.
 ///
 /// A session can also migrate to a node that has already responded. The node that handed it over says so in
-/// `handedOff`, or in `copy` if it is a promoted replica. The claim is then *overtaken*, and is repeated if no session
-/// arrives.
+/// `handedOff`, or in `replica` if it is a promoted replica. The claim is then *overtaken*, and is repeated if no
+/// session arrives.
 ///
 /// A failure can interrupt a migration at three points:
 ///
@@ -141,7 +141,7 @@ extension MigrationCore {
         return actions + self.queryPromotedReplica(peer, now: now)
     }
 
-    /// Waits for the peer's answer instead of a replica of `primary`.
+    /// Waits for the peer's response instead of a replica of `primary`.
     private mutating func query(
         _ peer: String,
         replacing primary: NodeID,
@@ -184,7 +184,7 @@ extension MigrationCore {
     }
 
     /// A node died before it responded. If it probably had the session, the claim waits for its promoted replica even
-    /// without a `copy` message, because the replica node may be unreachable at the moment.
+    /// without a `replica` message, because the replica node may be unreachable at the moment.
     mutating func awaitReplica(of peer: String, for number: UInt64, now: NIODeadline) {
         guard let clientID = self.claims[number]?.message.clientID, let holders = self.directory.holders(of: clientID),
             holders.last == peer || holders.previous == peer

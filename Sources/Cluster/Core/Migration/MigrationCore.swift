@@ -38,12 +38,12 @@ package import NIOCore
 ///
 /// Failures:
 /// - A peer does not respond. The claim waits briefly, or longer if the peer may have the session
-///   (`MigrationCore+owners.swift`). `BypassCore` shortens the wait. A session that turns up later is merged with the
+///   (`MigrationCore+holders.swift`). `BypassCore` shortens the wait. A session that turns up later is merged with the
 ///   client's new one.
 /// - A third node cannot send its marker. The migration continues without it (`LaggingPeerTracker`).
 /// - The destination cancels, stalls or is declared dead. The source has kept the session and its incoming messages
 ///   until `taken`, so it resumes the session. If a destination with replicas dies after `state`, the source first
-///   waits for the promoted replica, which may have the session (`MigrationCore+standIns.swift`).
+///   waits for the promoted replica, which may have the session (`MigrationCore+promotions.swift`).
 /// - The source stalls. The destination sends `cancelled` and refuses the client.
 /// - The source is declared dead. The destination continues with the subscriptions and the messages that it has
 ///   received, unless the source's promoted replica supplies the whole session.
@@ -181,7 +181,7 @@ package struct MigrationCore: Sendable {
         var message: MigrationMessage.Claim
         /// The client has no session here yet.
         package var isNew: Bool
-        /// Nodes that have not answered.
+        /// Nodes that have not responded.
         package var awaited: Set<String>
         /// Until then the claim waits for all of `awaited`, and afterwards only for `holders`.
         var deadline: NIODeadline
@@ -191,7 +191,7 @@ package struct MigrationCore: Sendable {
         var holders: [String: NIODeadline] = [:]
         /// The source offered the session, so no other node was asked. The others must be told where the session is.
         var isOffered = false
-        /// Nodes that were asked, and those that have answered.
+        /// Nodes that were asked, and those that have responded.
         var queried: Set<String> = []
         var responded: Set<NodeID> = []
         /// The primaries whose replicas contain the session, and until when the claim waits for each to respond or to

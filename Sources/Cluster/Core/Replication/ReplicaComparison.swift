@@ -79,7 +79,6 @@ extension StorageKey {
         }
     }
 
-    /// For the log.
     package var logText: String {
         switch self {
         case .setting(let name): name

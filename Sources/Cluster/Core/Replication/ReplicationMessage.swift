@@ -158,7 +158,6 @@ package struct ReplicationMessage: Hashable, Sendable {
 package enum ReplicaRefusal: UInt8, Hashable, Sendable {
     /// There is none yet, or only one of another boot epoch.
     case noReplica = 0
-    /// A batch is missing.
     case missingBatch = 1
     /// The disk is nearly full or failing.
     case diskShort = 2

@@ -98,7 +98,7 @@ package struct PeerTable: Sendable {
     }
 
     private mutating func wantSnapshot() -> Outcome {
-        // Ask once: the peer answers in order on this connection.
+        // Ask once: the peer responds in order on this connection.
         guard !self.isSnapshotWanted else { return .nothing }
         self.isSnapshotWanted = true
         return .snapshotWanted

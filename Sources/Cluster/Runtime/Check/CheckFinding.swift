@@ -12,7 +12,7 @@ package enum CheckFinding: Hashable, Sendable {
     case unlinked(String, reason: String?)
     /// A node has a member in its cluster that the asking node does not know.
     case unknownMember(String, knownBy: String)
-    /// A node does not know of a member that answered.
+    /// A node does not know of a member that responded.
     case unknown(String, at: String)
     /// A node has a member's table, but from a different boot epoch of that member.
     case otherEpoch(of: String, at: String, epoch: UInt64)

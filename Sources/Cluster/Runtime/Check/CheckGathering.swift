@@ -5,7 +5,7 @@ import NIOCore
 package struct CheckResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case report(CheckReport)
-        /// It did not answer in time.
+        /// It did not respond in time.
         case unresponsive
         /// There is no link to it; with the reason if one is known.
         case unlinked(reason: String?)

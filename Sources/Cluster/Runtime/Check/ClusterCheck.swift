@@ -38,7 +38,7 @@ package struct ClusterCheck: Sendable {
 
     // MARK: Rounds
 
-    /// - Parameter responses: the asking node's own answer first.
+    /// - Parameter responses: the asking node's own response first.
     package mutating func add(_ responses: [CheckResponse]) {
         self.responses = responses
         for (node, report) in self.reports {
@@ -93,7 +93,7 @@ package struct ClusterCheck: Sendable {
     }
 
     package struct Tallies: Hashable, Sendable {
-        /// Members that answered.
+        /// Members that responded.
         package var members = Tally()
         package var links = Tally()
         /// Replicas of subscription tables, where both the table's node and the replica's node responded.

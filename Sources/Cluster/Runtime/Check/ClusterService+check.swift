@@ -1,7 +1,7 @@
 import NIOCore
 
 extension ClusterService {
-    /// How long a difference must last to count, and how long a member may take to answer.
+    /// How long a difference must last to count, and how long a member may take to respond.
     private static let gracePeriod = TimeAmount.seconds(2)
     private static let responseTimeout = TimeAmount.seconds(1)
     private static let pause = Duration.milliseconds(100)

@@ -9,10 +9,10 @@ import NIOCore
 /// `outlet`. `AbsentPeerState` records who else has these messages. An entry with an `primary` belongs to a promoted
 /// replica instead of a member.
 ///
-/// Normally the member's promoted replica *inherits* the backlog (`FailoverCoordinator+standIns.swift`). Without proof
-/// of death, this node also keeps a copy. After the adoption that copy is *redundant*. It keeps growing, so that a
-/// member that was only partitioned receives its messages in order, but it excludes the adopted sessions' share groups,
-/// and no acknowledgement depends on it.
+/// Normally the member's promoted replica *inherits* the backlog (`FailoverCoordinator+promotedReplicas.swift`).
+/// Without proof of death, this node also keeps a copy. After the adoption that copy is *redundant*. It keeps growing,
+/// so that a member that was only partitioned receives its messages in order, but it excludes the adopted sessions'
+/// share groups, and no acknowledgement depends on it.
 ///
 /// This type handles the backlogs that no promoted replica has received. They are *redirected*: the outbox routes a
 /// copy to all nodes, where only the member's former sessions accept it. Sessions drop duplicates by message identity,

@@ -2,7 +2,6 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Creates promoted replicas.
 protocol PromotedReplicaFactory: Sendable {
     /// Runs all tasks of the promoted replicas; nil for the default executor.
     var executor: (any TaskExecutor)? { get }

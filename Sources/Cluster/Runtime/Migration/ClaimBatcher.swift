@@ -2,7 +2,7 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Sends and answers claims in batches, as `ClaimPacer` and `ClaimBatch` decide.
+/// Sends claims and their responses in batches, as `ClaimPacer` and `ClaimBatch` decide.
 ///
 /// Owned by the link loop.
 final class ClaimBatcher {
@@ -104,7 +104,7 @@ final class ClaimBatcher {
 
     // MARK: Peers' claims
 
-    /// Gives one answer to each run of claims that do not concern this node, and passes on the others.
+    /// Gives one response to each run of claims that do not concern this node, and passes on the others.
     func onClaims(_ claims: [MigrationMessage.Claim], from peer: String) throws(LinkError) {
         let shell: MigrationShell = self.shell
         let node: NodeID? = shell.core.id(of: peer)

@@ -22,7 +22,6 @@ extension MigrationShell {
         self.carryOut(self.core.bypass.onLinkUp(peer))
     }
 
-    /// Lists this node's sessions to a peer.
     func listSessions(_ peer: String) {
         self.endedSessions.notify(peer)
         self.core.bypass.onListBegun(for: peer)

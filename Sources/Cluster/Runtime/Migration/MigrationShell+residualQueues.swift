@@ -4,7 +4,7 @@ import NIOCore
 
 /// Tells the source of a migration whether a backlog that it has forwarded is stored here.
 extension MigrationShell {
-    /// A backlog that has not been answered yet.
+    /// A backlog that still awaits its response.
     struct ReceivedResidual: Sendable {
         var claim: UInt64
         var source: NodeID
@@ -26,7 +26,7 @@ extension MigrationShell {
         if let residual = self.currentResidual.take() { self.respondToResidual(residual, isStored: false) }
     }
 
-    /// The completion handler with which the broker answers the current backlog; nil if it needs no answer.
+    /// The completion handler with which the broker responds to the current backlog; nil if it needs no response.
     func takeResidualResponder() -> (@Sendable (Bool) -> Void)? {
         guard let residual = self.currentResidual.take() else { return nil }
         let bound: NIOLoopBound<MigrationShell> = NIOLoopBound(self, eventLoop: self.loop)

@@ -415,7 +415,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         else {
             return
         }
-        // The image begins with its message count. The source expects no answer to an empty backlog.
+        // The image begins with its message count. The source expects no response to an empty backlog.
         if image.getInteger(at: image.readerIndex, as: UInt32.self) == 0 { self.currentResidual = nil }
         let shift = self.hub.expiryShift(from: migration.source)
         let isAdded =

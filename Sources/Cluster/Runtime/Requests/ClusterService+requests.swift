@@ -1,7 +1,7 @@
 package import NIOCore
 
 extension ClusterService {
-    /// How long a node may take to answer.
+    /// How long a node may take to respond.
     private static let responseTimeout = TimeAmount.seconds(1)
 
     /// Sends a request to other nodes over the links.

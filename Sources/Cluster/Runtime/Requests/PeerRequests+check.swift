@@ -6,7 +6,7 @@ import NIOCore
 extension PeerRequests {
     /// Asks every member once.
     ///
-    /// - Returns: this node's own report first, then one answer for each member, after `timeout` at the latest.
+    /// - Returns: this node's own report first, then one response for each member, after `timeout` at the latest.
     func gatherReports(within timeout: TimeAmount) -> EventLoopFuture<[CheckResponse]> {
         self.lastCheck += 1
         let request = self.lastCheck

@@ -5,7 +5,7 @@ package import NIOCore
 package struct PeerResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case response(ByteBuffer)
-        /// It did not answer in time.
+        /// It did not respond in time.
         case unresponsive
         /// There is no link to it.
         case unlinked

@@ -3,7 +3,7 @@ import Protocol
 
 /// Receives the pages of a claimed session's queue, and reports in order when each is stored and replicated.
 ///
-/// Owned by the event loop of the claiming shard. It is `Session.sink` until it is dropped or the claim is answered.
+/// Owned by the event loop of the claiming shard. It is `Session.sink` until it is dropped or the claim has its reply.
 final class PageSink {
     private enum Target {
         /// The queue becomes that of a new session, or replaces the short queue of a provisional one.

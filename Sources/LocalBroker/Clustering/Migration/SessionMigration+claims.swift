@@ -15,7 +15,7 @@ import Synchronization
 /// reason                               creates the claim   applies the reply   phase while the claim is open
 /// a client connects                    claimElsewhere      onClaimed           arriving: CONNACK waits
 /// a node offers an offline session     adopt               onAdopted           arriving: there is no client
-/// a peer has an older duplicate        union               onUnited            present, with `isMerging` set
+/// a peer has an older duplicate        mergeDecision       onMerged            present, with `isMerging` set
 /// ```
 ///
 /// Each reply is applied in the same steps:

@@ -13,7 +13,6 @@ final class DeliveryHook {
         self.body = body
     }
 
-    /// Begins the next message.
     func beginMessage() {
         self.message = nil
     }

@@ -91,7 +91,6 @@ enum Limit: Int, CaseIterable {
         }
     }
 
-    /// Its counter.
     var counter: WritableKeyPath<ShardStatistics, UInt64> {
         switch self {
         case .accept: \.closedAtAccept

@@ -54,7 +54,6 @@ extension Shard {
 
     // MARK: Memory
 
-    /// The memory level has changed.
     func onMemory(level: Int, refusesClients: Bool) {
         let wasCalm: Bool = self.limits.memoryLevel == 0
         let isWorse = level > self.limits.memoryLevel

@@ -21,7 +21,6 @@ extension SessionQueue.Entry {
 
 /// Messages that are stored and so outlive the process.
 extension SessionQueue {
-    /// The entry that was appended last.
     var last: Entry? { self.entries.last }
 
     /// Numbers of the messages that are stored and not finished.

@@ -112,9 +112,7 @@ struct TopicSegment {
         return product.high ^ product.low
     }
 
-    /// The single-level wildcard `+`.
     var isSingleLevelWildcard: Bool { self.count == 1 && self.word0 == 0x2b }
 
-    /// The multi-level wildcard `#`.
     var isMultiLevelWildcard: Bool { self.count == 1 && self.word0 == 0x23 }
 }

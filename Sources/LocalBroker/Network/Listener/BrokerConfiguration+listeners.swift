@@ -41,7 +41,7 @@ extension BrokerConfiguration {
         /// A connection without one is closed. Make sure that only proxies can reach the listener, as a header can
         /// claim any address.
         public var acceptsProxyProtocol: Bool
-        /// How many connections this listener may have. Beyond that CONNECT is answered with 0x89. Nil for no limit of
+        /// How many connections this listener may have. Beyond that CONNECT is refused with 0x89. Nil for no limit of
         /// its own.
         public var maximumConnections: Int?
         /// How fast connections are accepted. Others wait in the system's backlog. Nil for no limit.

@@ -83,7 +83,7 @@ extension Broker {
     }
 }
 
-/// The broker has been stopped, so it cannot answer.
+/// The broker has been stopped, so it cannot respond.
 package struct BrokerStopped: Error, CustomStringConvertible {
     package let description = "the broker has been stopped"
 }

@@ -9,7 +9,6 @@ struct ClientAction: Sendable {
     var notice: DisconnectNotice
     /// The session ends as well.
     var isDeletion = false
-    /// Called when it is done.
     var done: @Sendable () -> Void
 }
 

@@ -76,7 +76,6 @@ final class BrokerShared: Sendable {
     /// Who may connect and what they may do.
     let access: AccessControl
     let admission: Admission
-    /// Whether new clients are accepted.
     let isAcceptingClients = Atomic(true)
     let events = EventReaders()
     let clientEvents: ClientEventPublisher = ClientEventPublisher()

@@ -32,7 +32,7 @@ import Protocol
 /// writes to the subscriber's socket once.
 ///
 /// A shard enters the routing table at its first lookup, and leaves it only after posting its messages. Once every
-/// shard has left an old version of the routes, no delivery by those routes is still on its way to a mailbox. Moving or
+/// shard has left an old version of the routes, no delivery by those routes is still in flight to a mailbox. Moving or
 /// ending a session relies on this (`retire`).
 ///
 /// A loop reads its sockets only when no task is ready. Long work, such as a message with thousands of receivers, is

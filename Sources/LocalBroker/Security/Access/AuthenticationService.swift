@@ -12,7 +12,7 @@ package protocol AuthenticationService: Sendable {
     func watchFiles(_ reloader: FileReloader)
 }
 
-/// An authentication service's answer to a login.
+/// An authentication service's response to a login.
 package enum ServiceLogin: Sendable {
     /// `topics` is asked about the client's messages, will and subscriptions, in addition to the local rules.
     case accepted(AcceptedClient, topics: (any TopicService)?)

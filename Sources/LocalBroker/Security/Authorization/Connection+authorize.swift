@@ -76,7 +76,7 @@ extension Connection {
         }
     }
 
-    /// Whether a SUBSCRIBE must wait until the authorizer has answered.
+    /// Whether a SUBSCRIBE must wait until the authorizer has responded.
     func mustHold(_ subscribe: SubscribeView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) -> Bool {
         guard let access = self.clientAccess, access.checksTopics else { return false }
         var filters: [(filter: [UInt8], qos: UInt8)] = []
@@ -91,7 +91,6 @@ extension Connection {
         return true
     }
 
-    /// Whether the client may subscribe to a filter.
     func maySubscribe(to filter: [UInt8], qos: UInt8) -> Bool {
         guard let access = self.clientAccess, access.hasRules else { return true }
         let coverage = access.coverage(of: filter, qos: qos)
@@ -106,7 +105,7 @@ extension Connection {
 
     // MARK: Calling the authorizer
 
-    /// Stops reading until the authorizer has answered. Then the current packet is handled again.
+    /// Stops reading until the authorizer has responded. Then the current packet is handled again.
     private func authorizeAndHold(_ checks: [TopicCheck], _ access: ClientAccess) {
         guard !access.isAuthorizing else { return }
         access.isAuthorizing = true

@@ -132,7 +132,6 @@ final class Delivery {
 
     // MARK: The current message
 
-    /// Begins the next message.
     @inline(__always)
     func beginMessage() {
         self.template.reset()

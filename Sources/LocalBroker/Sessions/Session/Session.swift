@@ -188,7 +188,6 @@ final class Session {
     @exclusivity(unchecked) var pausesForJobs: Bool = false
     /// The calls to make when other members have the jobs that are being transferred; nil if there is no transfer.
     var jobsInTransit: [() -> Void]?
-    /// The tail is being read.
     var isReadingTail = false
     /// The dropped messages that have yet to be reported.
     var drops: RecentDrops?
@@ -224,7 +223,6 @@ struct ShardTransferRequest: Sendable {
     var discards: Bool
     /// The client's user.
     var userName: UserName?
-    /// Who requests the session.
     var requester: SessionRequester
     /// Another node adopts or merges the session, and no client has connected.
     var isTransfer: Bool = false

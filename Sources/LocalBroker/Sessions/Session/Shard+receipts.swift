@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// QoS 2 messages that clients have sent and not released, while they are away or after this process has ended.
+/// QoS 2 messages that clients have sent and not released, while they are offline or after this process has ended.
 ///
 /// A message and its receipt are stored in one step. But only the process that received it knows whether the peers have
 /// the message too. So after a restart a message that is sent again goes to the peers again: some may get it twice, but
@@ -12,7 +12,7 @@ extension Shard {
     /// session's other receipts.
     static let confirmationID: UInt16 = 0
 
-    // MARK: Clients that are away
+    // MARK: Offline clients
 
     /// A connection ends before peers have confirmed some of its client's messages.
     ///

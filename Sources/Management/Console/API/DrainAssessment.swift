@@ -20,7 +20,7 @@ struct DrainAssessment: Encodable, Equatable, Sendable {
     }
 
     /// - Parameters:
-    ///   - others: the nodes that have answered.
+    ///   - others: the nodes that have responded.
     ///   - missing: the names of those that have not.
     init(of status: StatusRequest.Response, others: [StatusRequest.Response], missing: [String]) {
         let name = status.node.name

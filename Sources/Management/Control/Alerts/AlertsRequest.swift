@@ -1,4 +1,4 @@
-/// Asks for the active alerts. `GET /api/v1/alerts` returns the answer.
+/// Asks for the active alerts. `GET /api/v1/alerts` returns the response.
 package struct AlertsRequest: ControlRequest {
     package static let command: String = "alerts"
     static let itemsMax: Int = 500

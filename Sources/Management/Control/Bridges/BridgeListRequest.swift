@@ -1,6 +1,6 @@
 import Support
 
-/// Asks for the bridges of the whole cluster. `node bridges --json` and `GET /api/v1/bridges` return the answer.
+/// Asks for the bridges of the whole cluster. `node bridges --json` and `GET /api/v1/bridges` return the response.
 package struct BridgeListRequest: ControlRequest {
     package static let command: String = "bridges"
 

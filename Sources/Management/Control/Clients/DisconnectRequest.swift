@@ -25,7 +25,7 @@ package struct DisconnectRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         /// The client was connected here, or its session was.
         package var found: Bool
-        /// True if `keepOut` is in force but would be undone by a restart, because a write failed.
+        /// True if `temporaryBan` is in force but would be undone by a restart, because a write failed.
         package var storageFailed: Bool?
     }
 

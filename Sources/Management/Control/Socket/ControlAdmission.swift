@@ -31,7 +31,7 @@ package final class ControlAdmission: Sendable {
         self.connections = NIOLoopBoundBox.makeBoxSendingValue(0, eventLoop: loop)
     }
 
-    /// Whether there is no connection. True also if the loop is gone.
+    /// Whether there is no connection. Also true if the loop is gone.
     package var isIdle: Bool {
         get async { (try? await self.loop.submit { self.connections.value == 0 }.get()) ?? true }
     }

@@ -44,7 +44,6 @@ package struct StatusRequest: ControlRequest {
     }
 }
 
-/// A section of the status response.
 package protocol StatusSection: Codable, Equatable, Sendable {
     /// The text for a terminal: a heading and the lines below it.
     var text: String { get }

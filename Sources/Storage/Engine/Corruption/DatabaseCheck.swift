@@ -6,7 +6,7 @@ enum DatabaseCheck {
     /// Checks a small database completely. A large one is left to `BackgroundCheck`.
     ///
     /// - Returns: whether all rows have been verified.
-    /// - Throws: `DatabaseError`, of kind `damaged` if there is a finding.
+    /// - Throws: `DatabaseError`, of kind `corrupt` if there is a finding.
     static func runAtStartup(on database: Database, within time: Duration) throws -> Bool {
         // No row checksum covers these columns, so a corrupt name would otherwise show only when every write fails.
         if try database.hasChecksums {
@@ -18,7 +18,7 @@ enum DatabaseCheck {
     }
 
     /// - Returns: false if `shouldStop` has ended the check.
-    /// - Throws: `DatabaseError`, of kind `damaged` if there is a finding.
+    /// - Throws: `DatabaseError`, of kind `corrupt` if there is a finding.
     @discardableResult
     static func run(
         on database: Database,

@@ -19,7 +19,7 @@ struct ImportReport: Encodable {
 
     private static let namesShownMax: Int = 20
 
-    /// Nil if no node has answered.
+    /// Nil if no node has responded.
     var node: String?
     let isDryRun: Bool
     var users: [String] = []

@@ -25,7 +25,8 @@ package final class RawSocket {
         guard descriptor >= 0 else { throw .last }
         (self.descriptor, self.source, self.number) = (descriptor, source, number)
         #if os(Linux)
-        // Packets for hosts that do not answer ARP occupy the buffer for seconds, and must leave room for the others.
+        // Packets for hosts that do not respond to ARP occupy the buffer for seconds, and must leave room for the
+        // others.
         self.set(SOL_SOCKET, SO_SNDBUFFORCE, to: 64 << 20)
         #endif
         // VRRP requires this value.

@@ -11,8 +11,8 @@ import Darwin
 
 /// `node wake`: makes the clients of the virtual address's previous holder reconnect.
 ///
-/// A client answers an unexpected TCP ACK with its connection's sequence numbers, and this host's kernel then resets the
-/// connection, which it does not know. A connection that is open at this host is not affected.
+/// A client responds to an unexpected TCP ACK with its connection's sequence numbers, and this host's kernel then
+/// resets the connection, which it does not know. A connection that is open at this host is not affected.
 struct WakeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "wake",
@@ -21,7 +21,7 @@ struct WakeCommand: ParsableCommand {
     )
 
     /// The pauses between rounds, in milliseconds. A client may not know the new holder's Ethernet address yet, and Linux
-    /// answers such a packet at most twice a second.
+    /// responds to such a packet at most twice a second.
     private static let pauses: [UInt32] = [100, 500, 600, 900, 900]
     private static let tcp: UInt8 = 6
 

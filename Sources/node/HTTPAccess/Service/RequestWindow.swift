@@ -1,7 +1,7 @@
 /// Decides when requests are sent to one URL. A value without I/O or clock.
 ///
 /// A service works on a request even after its sender has given up. Requests therefore queue here, and only as many are
-/// in flight as the service answers well within the timeout.
+/// in flight as the service responds well within the timeout.
 struct RequestWindow<Request: Equatable> {
     typealias Instant = ContinuousClock.Instant
 

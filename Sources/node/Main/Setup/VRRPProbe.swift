@@ -5,8 +5,8 @@ import NIOCore
 
 /// Tests whether VRRP passes between this host and the holder of the virtual address, without disturbing its clients.
 ///
-/// The holder advertises regularly, which tests one direction. It also answers an advertisement with priority 0 at once
-/// (RFC 5798, section 6.4.3), which tests the other.
+/// The holder advertises regularly, which tests one direction. It also responds to an advertisement with priority 0 at
+/// once (RFC 5798, section 6.4.3), which tests the other.
 struct VRRPProbe {
     enum Outcome {
         case passes

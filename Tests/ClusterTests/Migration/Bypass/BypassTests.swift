@@ -172,7 +172,7 @@ struct BypassTests {
         #expect(nodes.isAcceptedSoon(nodes.connect("s")) == isSent)
     }
 
-    @Test("a node that was cut off waits for the peers that are still unlinked")
+    @Test("a node that was isolated waits for the peers that are still unlinked")
     func rejoining() {
         let nodes = Nodes()
         nodes.freezeC()

@@ -268,7 +268,7 @@ struct WebSocketListenerTests {
     // MARK: Closing
 
     @Test(
-        "the client's close is answered with its code, and its will is published",
+        "the client's close code is echoed, and its will is published",
         arguments: [[], [0x03, 0xE8], [0x03, 0xE9], [0x0B, 0xB8], [0x03, 0xE8, 0x62, 0x79, 0x65]] as [[UInt8]]
     )
     func closeEchoed(payload: [UInt8]) async throws {
@@ -291,7 +291,7 @@ struct WebSocketListenerTests {
             let client = try await TestWebSocket.open(broker)
             try await client.connect()
             try await client.send(TestWebSocket.binary(.pingReq, .disconnect(Disconnect())))
-            // The client does not answer the close.
+            // The client does not respond to the close.
             try await client.expect(TestWebSocket.pong, TestWebSocket.close(1000))
             try await client.wire.expectClosed()
             #expect(try await eventually { broker.sessionCount == 0 })

@@ -29,7 +29,7 @@ package struct BypassCore: Sendable {
 
     private static let failedChecksMax: Int = 3
 
-    /// By peer, the consecutive checks at which a claim awaited it alone, since its last answer.
+    /// By peer, the consecutive checks at which a claim awaited it alone, since its last response.
     private var failedChecks: [String: Int] = [:]
     private var peers: [String: Peer] = [:]
     /// By unresponsive peer.
@@ -54,7 +54,7 @@ package struct BypassCore: Sendable {
     /// The link to a member is up. Call `onListBegun` first if the member needs a list.
     package mutating func onLinkUp(_ peer: String) -> [MigrationCore.Action] {
         self.peers[peer, default: Peer()].isLinked = true
-        // If this node was cut off, the peers that are still unlinked have accepted clients without it.
+        // If this node was isolated, the peers that are still unlinked have accepted clients without it.
         for (name, other) in self.peers where !other.isLinked { self.peers[name]?.isComplete = false }
         return self.query(peer) + self.respond(to: peer)
     }
@@ -94,7 +94,7 @@ package struct BypassCore: Sendable {
 
     // MARK: Bypasses
 
-    /// A claim's age is no evidence: under load all answers are late, and some peer is always the last.
+    /// A claim's age is no evidence: under load all responses are late, and some peer is always the last.
     ///
     /// - Parameter unresponsive: the peers whose response is the only one that some claim lacks.
     mutating func onCheck(unresponsive: Set<String>) -> [MigrationCore.Action] {
@@ -144,7 +144,7 @@ package struct BypassCore: Sendable {
         }
     }
 
-    /// The peer has answered a claim. A request that its witness could not grant must not block later ones.
+    /// The peer has responded to a claim. A request that its witness could not grant must not block later ones.
     mutating func onHeard(_ peer: String) {
         if self.hasSuspects { self.failedChecks[peer] = nil }
         if !self.isIdle { self.bypasses[peer] = nil }

@@ -91,7 +91,7 @@ extension OutgoingLink {
             target: self.name,
             targetEpoch: self.epoch
         )
-        // Twice the time of a connection, as the relay has to reach the peer before it answers.
+        // Twice the time of a connection, as the relay has to reach the peer before it responds.
         let timeout = configuration.connectTimeout + configuration.connectTimeout
         let initiator = RelayInitiator(relay: name, call: call, timeout: timeout, link: self)
         self.relayCall = initiator
@@ -149,8 +149,8 @@ extension OutgoingLink {
         }
     }
 
-    /// Sends *goodbye* on the relayed connection and waits until the peer closes it. By then the peer has processed
-    /// everything in flight, so no QoS 0 message is lost.
+    /// Sends a `close` frame on the relayed connection and waits until the peer closes it. By then the peer has
+    /// processed everything in flight, so no QoS 0 message is lost.
     private func beginChangeOver(to handler: OutgoingLinkHandler, _ channel: any Channel) {
         self.drain()
         guard self.phase == .up else { return channel.close(promise: nil) }

@@ -22,7 +22,7 @@ extension LinkHub {
         self.lifecycle?.willAddPeer(node)
         var absent = self.absentPeers.removeValue(forKey: name)
         if self.lifecycle?.shouldResume(node, from: absent, wasUnreachable: wasUnreachable) == false { absent = nil }
-        // A restarted peer starts a new stream to this node. The stream to it resumes where its hello answer says.
+        // A restarted peer starts a new stream to this node. The stream to it resumes where its hello response says.
         let previous = absent.flatMap { $0.epoch == epoch ? $0 : nil }
         let sender = absent?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
         let outlet = absent?.outlet ?? self.host.attach(peer: name)

@@ -122,7 +122,7 @@ extension OutgoingLink {
         }
     }
 
-    /// The link is about to end. Frames that are waiting for the next turn are sent ahead of the *goodbye*.
+    /// The link is about to end. Frames that are waiting for the next turn are sent ahead of the `close` frame.
     func gatherDeferred() {
         guard self.isDrainScheduled, self.isSending, let feed = self.feed else { return }
         let table: OwnTable = self.hub.ownTable

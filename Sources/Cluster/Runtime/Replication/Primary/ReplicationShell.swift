@@ -359,7 +359,6 @@ extension ReplicaPlacement.Member {
 }
 
 extension ReplicaSender.Ending {
-    /// For the log.
     fileprivate var logText: String {
         switch self {
         case .unresponsive: "the replica node is unresponsive"

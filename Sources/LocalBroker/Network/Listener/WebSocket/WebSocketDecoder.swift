@@ -5,7 +5,7 @@ import NIOCore
 /// MQTT takes the payloads of binary frames as one stream of bytes, however they are split into frames and messages
 /// [MQTT-6.0.0-2]. So each payload is passed on as it arrives, and only a control frame's is kept.
 struct WebSocketDecoder {
-    /// A control frame that needs an answer.
+    /// A control frame that needs a response.
     enum Control: Equatable {
         case ping(ByteBuffer)
         /// The client closes, with this code if it sent one. Ignore what follows.
@@ -39,7 +39,7 @@ struct WebSocketDecoder {
         self.payloadMax = payloadMax
     }
 
-    /// Continues at `at` until a control frame needs an answer, or to the end.
+    /// Continues at `at` until a control frame needs a response, or to the end.
     ///
     /// - Parameter payload: receives the bytes of binary frames, also those before an error.
     /// - Returns: nil at the end of the bytes.

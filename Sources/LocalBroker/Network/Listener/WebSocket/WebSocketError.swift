@@ -1,6 +1,6 @@
 /// What a WebSocket client did wrong.
 enum WebSocketError: Error, Equatable, CustomStringConvertible {
-    /// The opening request was answered with this status. [RFC 6455, 4.2.2]
+    /// The opening request was refused with this status. [RFC 6455, 4.2.2]
     case refused(status: Int, String)
     /// The connection is closed with this code. [RFC 6455, 7.4.1]
     case violation(WebSocketCloseCode, String)

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Carries MQTT over a WebSocket: answers the opening request, takes payloads out of frames, and sends each flush as
-/// one frame. [RFC 6455, MQTT 6]
+/// Carries MQTT over a WebSocket: responds to the opening request, takes payloads out of frames, and sends each flush
+/// as one frame. [RFC 6455, MQTT 6]
 ///
 /// `Connection` sees only a stream of bytes. This handler keeps nothing but an incomplete control frame. So
 /// if the client is not read from, the socket slows it down.

@@ -4,7 +4,7 @@ import Support
 
 /// The request that opens a WebSocket: one HTTP/1.1 GET, checked as a value.
 struct WebSocketRequest {
-    /// What to answer.
+    /// The response to send.
     enum Decision: Equatable {
         case accept(response: String)
         case refuse(status: Int, reason: String)
@@ -114,7 +114,7 @@ struct WebSocketRequest {
         return Base64.encode(Array(digest))
     }
 
-    /// The answer to a refused request. After it the connection is closed.
+    /// The response to a refused request. After it the connection is closed.
     static func refusal(status: Int, reason: String) -> String {
         let (name, field) =
             switch status {

@@ -218,7 +218,7 @@ final class FuzzClient {
         }
     }
 
-    /// A client whose version is not known or not served is answered in the form of MQTT 3.1.1. [MQTT3-3.1.2-2]
+    /// A client whose version is not known or not served gets its CONNACK in the form of MQTT 3.1.1. [MQTT3-3.1.2-2]
     private func decodes(_ frame: Frame) -> ProtocolVersion {
         !self.isAccepted && frame.end - frame.bodyStart == 2 && self.version == .v5 ? .v311 : self.version
     }
