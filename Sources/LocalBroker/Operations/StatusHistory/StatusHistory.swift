@@ -30,7 +30,7 @@ package struct StatusHistory: Sendable {
     }
 
     mutating func record(_ status: BrokerStatus, at time: Double) {
-        let dropped: UInt64 = status.dropped.reduce(0) { $0 &+ $1.count }
+        let dropped: UInt64 = status.publishesDropped
         let counters: [UInt64] = [status.publishesReceived, status.publishesSent, dropped]
         self.record(counters: counters, gauges: Self.gauges(of: status), at: time)
     }

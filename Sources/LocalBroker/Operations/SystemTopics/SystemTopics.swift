@@ -116,12 +116,10 @@ struct SystemTopics {
             ("publish/messages/discarded", status.discarded.values.reduce(0, +)),
             ("publish/messages/unconfirmed", status.publishesUnconfirmed),
         ]
-        let reasons =
-            status.dropped.map { ("publish/messages/dropped/\($0.name)", $0.count) }
-            + status.errors.map { ("errors/\($0.name)", $0.count) }
-            + status.refused.map { ("refused/\($0.name)", $0.count) }
-            + status.limits.map { ("limits/\($0.name)", $0.count) }
-        return (counters + reasons).map { ($0.0, "\($0.1)") }
+        let grouped = BrokerCounter.Group.allCases.flatMap { (group: BrokerCounter.Group) -> [(String, UInt64)] in
+            status.statistics.counts(in: group).map { ("\(group.topic)/\($0.name)", $0.count) }
+        }
+        return (counters + grouped).map { ($0.0, "\($0.1)") }
     }
 
     /// With two decimal places, as mosquitto prints averages.

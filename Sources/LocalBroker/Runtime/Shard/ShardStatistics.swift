@@ -1,4 +1,4 @@
-/// A shard's counters: plain integers on its loop, added up on request.
+/// A shard's counters: plain integers on its loop, added up on request. Each has an entry in `BrokerCounter`.
 package struct ShardStatistics: Sendable, Equatable {
     package var connectionsOpened: UInt64 = 0
     package var connectionsRefused: UInt64 = 0
@@ -75,50 +75,19 @@ package struct ShardStatistics: Sendable, Equatable {
     package var memoryAlarms: UInt64 = 0
 
     /// Messages that a client did not get because a limit of the broker or of the client was reached.
-    package var publishesDropped: UInt64 { self.droppedSlowConsumer + self.droppedQueueFull + self.droppedTooLarge }
+    package var publishesDropped: UInt64 { self.counts(in: .dropped).reduce(0) { $0 &+ $1.count } }
+
+    /// The counters of a group, by the names that operators see.
+    package func counts(in group: BrokerCounter.Group) -> [(name: String, count: UInt64)] {
+        var counts: [(name: String, count: UInt64)] = []
+        for counter in BrokerCounter.all {
+            guard let place = counter.place, place.group == group else { continue }
+            counts.append((name: place.name, count: self[keyPath: counter.keyPath]))
+        }
+        return counts
+    }
 
     static func += (sum: inout Self, part: Self) {
-        sum.connectionsOpened += part.connectionsOpened
-        sum.connectionsRefused += part.connectionsRefused
-        sum.connectsReceived += part.connectsReceived
-        sum.sessionsExpired += part.sessionsExpired
-        sum.packetsReceived += part.packetsReceived
-        sum.packetsSent += part.packetsSent
-        sum.messagesReceived += part.messagesReceived
-        sum.messagesSent += part.messagesSent
-        sum.payloadBytesReceived += part.payloadBytesReceived
-        sum.payloadBytesSent += part.payloadBytesSent
-        sum.bytesReceived += part.bytesReceived
-        sum.bytesSent += part.bytesSent
-        sum.droppedSlowConsumer += part.droppedSlowConsumer
-        sum.droppedQueueFull += part.droppedQueueFull
-        sum.droppedTooLarge += part.droppedTooLarge
-        sum.droppedExpired += part.droppedExpired
-        sum.unconfirmedByPeers += part.unconfirmedByPeers
-        sum.willsSuperseded += part.willsSuperseded
-        sum.protocolErrors += part.protocolErrors
-        sum.publishesDenied += part.publishesDenied
-        sum.subscriptionsDenied += part.subscriptionsDenied
-        sum.tlsFailures += part.tlsFailures
-        sum.webSocketFailures += part.webSocketFailures
-        sum.proxyHeaderFailures += part.proxyHeaderFailures
-        sum.closedAtAccept += part.closedAtAccept
-        sum.refusedConnections += part.refusedConnections
-        sum.refusedListenerConnections += part.refusedListenerConnections
-        sum.refusedAddressConnections += part.refusedAddressConnections
-        sum.refusedMemory += part.refusedMemory
-        sum.refusedFlapping += part.refusedFlapping
-        sum.connectTimeouts += part.connectTimeouts
-        sum.acceptPauses += part.acceptPauses
-        sum.sessionsNotPersisted += part.sessionsNotPersisted
-        sum.refusedTopics += part.refusedTopics
-        sum.refusedSubscriptions += part.refusedSubscriptions
-        sum.refusedRetained += part.refusedRetained
-        sum.disconnectedQueueFull += part.disconnectedQueueFull
-        sum.subscribeTimeouts += part.subscribeTimeouts
-        sum.rejectedQueueFull += part.rejectedQueueFull
-        sum.rateLimitedReads += part.rateLimitedReads
-        sum.incompleteReplays += part.incompleteReplays
-        sum.memoryAlarms += part.memoryAlarms
+        for counter in BrokerCounter.all { sum[keyPath: counter.keyPath] += part[keyPath: counter.keyPath] }
     }
 }

@@ -26,6 +26,8 @@ export const texts = {
   dropped: "Dropped messages",
   refused: "Refused requests",
   limits: "Limits reached",
+  errors: "Client errors",
+  events: "Other events",
   none: "none",
   listeners: "Addresses",
   certificates: "Certificates",
@@ -125,7 +127,9 @@ function showVerdict({ node, possible, reasons, clients, away, servers }, mayOpe
 
 function showDetails({ node, broker }) {
   const sum = (counters) => count(Object.values(counters).reduce((total, number) => total + number, 0));
-  const limits = Object.entries(broker.limits).filter(([, number]) => number > 0);
+  const list = (counters = {}) =>
+    Object.entries(counters).filter(([, number]) => number > 0).map(([name, number]) => `${name.replaceAll("_", " ")} ${count(number)}`).join(", ");
+  const [limits, errors, events] = [list(broker.limits), list(broker.errors), list(broker.events)];
   return facts(
     [clusterTexts.uptime, duration(node.uptime_seconds)],
     [clusterTexts.version, node.release],
@@ -133,7 +137,9 @@ function showDetails({ node, broker }) {
     [texts.queueSize, bytes(broker.queued_bytes)],
     [texts.dropped, sum(broker.dropped)],
     [texts.refused, sum(broker.refused)],
-    [texts.limits, limits.map(([limit, number]) => `${limit.replaceAll("_", " ")} ${count(number)}`).join(", ") || texts.none]
+    [texts.limits, limits || texts.none],
+    errors && [texts.errors, errors],
+    events && [texts.events, events]
   );
 }
 

@@ -162,6 +162,7 @@ struct NodeMetrics: Sendable {
                 "Number of times memory use exceeded the high-water mark.",
                 broker.limits[alarms] ?? 0
             ),
+            Self.counter("events", "Other events in the broker, by kind.", by: "event", broker.events ?? [:]),
         ]
     }
 

@@ -1,6 +1,8 @@
 package import LocalBroker
 
 /// The broker's statistics, as published under `$SYS`.
+///
+/// A new counter needs no property here: it arrives in the dictionary of its `BrokerCounter.Group`.
 package struct BrokerSection: StatusSection {
     package var clientsConnected: Int
     package var clientsDisconnected: Int
@@ -34,6 +36,8 @@ package struct BrokerSection: StatusSection {
     package var errors: [String: UInt64]
     package var refused: [String: UInt64]
     package var limits: [String: UInt64]
+    /// Nil if the node has no counters in this group.
+    package var events: [String: UInt64]?
 
     package enum CodingKeys: String, CodingKey {
         case clientsConnected = "clients_connected"
@@ -59,7 +63,7 @@ package struct BrokerSection: StatusSection {
         case willsSuperseded = "wills_superseded"
         case payloadBytesReceived = "payload_bytes_received"
         case payloadBytesSent = "payload_bytes_sent"
-        case dropped, discarded, errors, refused, limits
+        case dropped, discarded, errors, refused, limits, events
     }
 
     package var text: String {
@@ -73,27 +77,27 @@ package struct BrokerSection: StatusSection {
             ("queued", "\(self.queuedMessages) (\(StatusText.bytes(self.queuedBytes)))"),
         ]
         if let resident = self.residentBytes { rows.append(("memory", StatusText.bytes(resident))) }
-        return StatusText.section(
-            "broker",
-            rows + [
-                ("connections", "\(self.connectionsOpened) opened, \(self.connectsReceived) with a CONNECT"),
-                ("messages", "\(self.publishesReceived) in, \(self.publishesSent) out"),
-                ("packets", "\(self.packetsReceived) in, \(self.packetsSent) out"),
-                ("bytes", "\(StatusText.bytes(self.bytesReceived)) in, \(StatusText.bytes(self.bytesSent)) out"),
-                ("dropped", StatusText.counters(self.dropped)),
-                ("discarded", StatusText.counters(self.discarded ?? [:])),
-                ("expired", "\(self.publishesExpired)"),
-                ("unconfirmed", "\(self.publishesUnconfirmed)"),
-                ("errors", StatusText.counters(self.errors)),
-                ("refused", StatusText.counters(self.refused)),
-                ("limits", StatusText.counters(self.limits)),
-            ]
-        )
+        rows += [
+            ("connections", "\(self.connectionsOpened) opened, \(self.connectsReceived) with a CONNECT"),
+            ("messages", "\(self.publishesReceived) in, \(self.publishesSent) out"),
+            ("packets", "\(self.packetsReceived) in, \(self.packetsSent) out"),
+            ("bytes", "\(StatusText.bytes(self.bytesReceived)) in, \(StatusText.bytes(self.bytesSent)) out"),
+            ("dropped", StatusText.counters(self.dropped)),
+            ("discarded", StatusText.counters(self.discarded ?? [:])),
+            ("expired", "\(self.publishesExpired)"),
+            ("unconfirmed", "\(self.publishesUnconfirmed)"),
+            ("errors", StatusText.counters(self.errors)),
+            ("refused", StatusText.counters(self.refused)),
+            ("limits", StatusText.counters(self.limits)),
+        ]
+        if let events = self.events { rows.append(("events", StatusText.counters(events))) }
+        return StatusText.section("broker", rows)
     }
 }
 
 extension BrokerSection {
     package init(_ status: BrokerStatus) {
+        let events = Counters.json(status.statistics.counts(in: .events))
         self.init(
             clientsConnected: status.clientsConnected,
             clientsDisconnected: status.clientsDisconnected,
@@ -118,11 +122,12 @@ extension BrokerSection {
             willsSuperseded: status.statistics.willsSuperseded,
             payloadBytesReceived: status.payloadBytesReceived,
             payloadBytesSent: status.payloadBytesSent,
-            dropped: Counters.json(status.dropped),
+            dropped: Counters.json(status.statistics.counts(in: .dropped)),
             discarded: Counters.json(DiscardReason.allCases.map { ($0.rawValue, status.discarded[$0] ?? 0) }),
-            errors: Counters.json(status.errors),
-            refused: Counters.json(status.refused),
-            limits: Counters.json(status.limits)
+            errors: Counters.json(status.statistics.counts(in: .errors)),
+            refused: Counters.json(status.statistics.counts(in: .refused)),
+            limits: Counters.json(status.statistics.counts(in: .limits)),
+            events: events.isEmpty ? nil : events
         )
     }
 }

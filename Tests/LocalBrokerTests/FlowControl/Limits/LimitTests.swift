@@ -197,7 +197,7 @@ struct ConnectionLimitTests {
             }
             #expect(isNoticed)
             #expect(await broker.statistics.memoryAlarms == 1)
-            let limits = try await broker.broker.status().limits
+            let limits = try await broker.broker.status().statistics.counts(in: .limits)
             #expect(limits.contains { $0.name == "memory-alarms" && $0.count == 1 })
         }
     }
