@@ -33,4 +33,22 @@ extension GossipStatistics {
             ("streams-refused", self.streamsRefused),
         ]
     }
+
+    /// The core's statistics, plus the counters that `GossipShell` increments. Some are incremented by both.
+    func adding(shell: GossipStatistics) -> GossipStatistics {
+        var sum = self
+        sum.packetsReceived += shell.packetsReceived
+        sum.bytesReceived += shell.bytesReceived
+        sum.bytesSent += shell.bytesSent
+        sum.malformed += shell.malformed
+        sum.publicAddressesDropped += shell.publicAddressesDropped
+        sum.plaintextDropped += shell.plaintextDropped
+        sum.undecryptable += shell.undecryptable
+        sum.wronglyLabelled += shell.wronglyLabelled
+        sum.replayed += shell.replayed
+        sum.oversized += shell.oversized
+        sum.streamsAccepted += shell.streamsAccepted
+        sum.streamsRefused += shell.streamsRefused
+        return sum
+    }
 }

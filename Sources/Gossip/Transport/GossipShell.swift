@@ -91,20 +91,7 @@ final class GossipShell {
     }
 
     var statistics: GossipStatistics {
-        var sum = self.core?.statistics ?? GossipStatistics()
-        sum.packetsReceived += self.counted.packetsReceived
-        sum.bytesReceived += self.counted.bytesReceived
-        sum.bytesSent += self.counted.bytesSent
-        sum.malformed += self.counted.malformed
-        sum.publicAddressesDropped = self.counted.publicAddressesDropped
-        sum.plaintextDropped = self.counted.plaintextDropped
-        sum.undecryptable = self.counted.undecryptable
-        sum.wronglyLabelled = self.counted.wronglyLabelled
-        sum.replayed = self.counted.replayed
-        sum.oversized += self.counted.oversized
-        sum.streamsAccepted = self.counted.streamsAccepted
-        sum.streamsRefused = self.counted.streamsRefused
-        return sum
+        (self.core?.statistics ?? GossipStatistics()).adding(shell: self.counted)
     }
 
     // MARK: The core

@@ -24,4 +24,13 @@ struct StatisticsTests {
         #expect(counters.count == expected.count)
         #expect(Dictionary(counters.map { ($0.name, $0.count) }, uniquingKeysWith: +) == expected)
     }
+
+    @Test("public addresses that the core refused are reported together with those that the shell refused")
+    func publicAddresses() {
+        var (core, shell) = (GossipStatistics(), GossipStatistics())
+        core.publicAddressesDropped = 2
+        #expect(core.adding(shell: shell) == core)
+        shell.publicAddressesDropped = 3
+        #expect(core.adding(shell: shell).publicAddressesDropped == 5)
+    }
 }
