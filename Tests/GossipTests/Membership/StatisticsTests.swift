@@ -19,6 +19,9 @@ struct StatisticsTests {
             expected[name] = child.value as? Int
         }
         #expect(expected.removeValue(forKey: "health-score") == statistics.healthScore)
+        // The released name of this counter differs from its property's.
+        let publicAddresses = expected.removeValue(forKey: "public-addresses-dropped")
+        expected["strangers-dropped"] = publicAddresses
         #expect(expected.count > 20)
         let counters = statistics.activity + statistics.dropped
         #expect(counters.count == expected.count)
