@@ -11,11 +11,13 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Runs `--failover-replay` between nodes: it reports this node's subscribers, and answers the peers' requests.
+/// Runs `--failover-replay` between nodes: it reports this node's subscribers, and responds to the peers' requests.
 final class ReplayService: Sendable {
+    private typealias Feed = PeerChangeFeed<ReplaySubscriber.Key, ReplaySubscriber>
+
     private struct State {
         var replay: FailoverReplay?
-        var feed: SubscriberFeed = SubscriberFeed()
+        var feed: Feed = Feed(pageSize: ReplayService.pageSize)
         var requests: [FailoverReplay.Request] = []
         var tasks: [Task<Void, Never>] = []
     }
@@ -25,6 +27,8 @@ final class ReplayService: Sendable {
     private static let retryTime: Duration = .milliseconds(250)
     private static let sweepInterval: Duration = .seconds(60)
     private static let candidatesMax: Int = 64
+    /// The number of subscribers in an update. They fit into a request, even with the longest tickets.
+    private static let pageSize: Int = 64
 
     private let broker: Broker
     private let cluster: ClusterService
@@ -127,8 +131,9 @@ final class ReplayService: Sendable {
 
     private func onEvent(_ event: FailoverReplay.Event) {
         switch event {
-        case .changed(let subscriber): self.changeFeed { $0.onChange(subscriber.key, to: subscriber) }
-        case .closed(let key): self.changeFeed { $0.onChange(key, to: nil) }
+        case .changed(let subscriber):
+            self.changeFeed { $0.update(subscriber.key, to: subscriber, isFinal: !subscriber.isOpen) }
+        case .closed(let key): self.changeFeed { $0.update(key, to: nil) }
         case .request(let request):
             self.state.withLock { $0.requests.append(request) }
             self.requests.continuation.yield()
@@ -145,27 +150,35 @@ final class ReplayService: Sendable {
         }
     }
 
-    private func changeFeed(_ change: (inout SubscriberFeed) -> Void) {
+    private func changeFeed(_ change: (inout Feed) -> Void) {
         self.state.withLock { change(&$0.feed) }
         self.changes.continuation.yield()
     }
 
     private func restartFeed(for peer: String, _ replay: FailoverReplay) {
         guard !peer.isPromotedReplicaName else { return }
-        self.changeFeed { $0.restart(for: peer, tickets: replay.withTickets { $0.unused(of: replay.process) }) }
+        self.changeFeed { feed in
+            let tickets = replay.withTickets { $0.unused(of: replay.process) }
+            feed.restart(for: peer, adding: tickets.map { ($0.key, $0) })
+        }
     }
 
     private func sendUpdates(from node: StatusCollector, _ replay: FailoverReplay) async {
         // The pause turns a burst of subscriptions into one update. It cannot fail, as this task is never cancelled.
         try? await Task.sleep(for: Self.batchTime)
         while true {
-            let updates = self.state.withLock {
-                $0.feed.takeUpdates(from: replay.process, now: self.broker.nowMilliseconds)
-            }
-            guard !updates.isEmpty else { return }
+            let (pages, now) = self.state.withLock { ($0.feed.takePages(), self.broker.nowMilliseconds) }
+            guard !pages.isEmpty else { return }
             await withDiscardingTaskGroup { group in
-                for (peer, update) in updates {
-                    group.addTask { await self.send(update, to: peer, from: node, replay) }
+                for page in pages {
+                    let update = ReplayUpdate(
+                        process: replay.process,
+                        now: now,
+                        isFirst: page.isFirst,
+                        changed: Array(page.changed.values),
+                        closed: page.removed
+                    )
+                    group.addTask { await self.send(update, to: page.peer, from: node, replay) }
                 }
             }
         }

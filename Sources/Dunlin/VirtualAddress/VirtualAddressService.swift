@@ -9,7 +9,7 @@ import Synchronization
 /// Follows which host holds the virtual address, and keeps the partners' lists of connections to it up to date.
 final class VirtualAddressService: Sendable {
     private struct State {
-        var feed: ConnectionFeed
+        var feed: AddressUpdate.Feed = AddressUpdate.Feed(pageSize: VirtualClientsRequest.pageSize)
         var partners = PartnerConnections()
         var host = HostAddressState()
         var lastCheck: NIODeadline = .now()
@@ -35,7 +35,7 @@ final class VirtualAddressService: Sendable {
     init(_ address: IPv4Address, broker: Broker, dataPath: String?, logger: Logger) {
         (self.address, self.broker, self.logger) = (address, broker, logger)
         self.release = AddressRelease(dataPath: dataPath, logger: logger)
-        self.state = Mutex(State(feed: ConnectionFeed(node: broker.identity.name)))
+        self.state = Mutex(State())
     }
 
     var isHeld: Bool { self.state.withLock(\.host.isHeld) }
@@ -48,7 +48,7 @@ final class VirtualAddressService: Sendable {
     func start(on node: StatusCollector, onChange: @escaping @Sendable () async -> Void) async {
         self.release.clear()
         self.broker.observeClients(at: self.address.bytes) { [weak self] number, endpoint in
-            self?.changeFeed { $0.onConnection(number, endpoint) }
+            self?.changeFeed { $0.update(number, to: endpoint) }
         }
         let watch = InterfaceWatch { [changes = self.interfaceChanges.continuation] in changes.yield() }
         self.state.withLock { ($0.watch, $0.onChange, $0.lastCheck) = (watch, onChange, .now()) }
@@ -109,7 +109,7 @@ final class VirtualAddressService: Sendable {
         Task { await onChange() }
     }
 
-    private func changeFeed(_ change: (inout ConnectionFeed) -> Void) {
+    private func changeFeed(_ change: (inout AddressUpdate.Feed) -> Void) {
         self.state.withLock { change(&$0.feed) }
         self.feedChanges.continuation.yield()
     }
@@ -129,7 +129,7 @@ final class VirtualAddressService: Sendable {
             host.isHeld ? "this host has taken the virtual address" : "this host has released the virtual address",
             metadata: ["address": "\(self.address)"]
         )
-        self.changeFeed { $0.setHeld(host.isHeld) }
+        self.changeFeed { $0.notifyAll() }
         await self.broker.setVirtualAddressHeld(host.isHeld)
     }
 
@@ -137,15 +137,16 @@ final class VirtualAddressService: Sendable {
         var pause = Self.batchTime
         // A cancellation ends the loop.
         while (try? await Task.sleep(for: pause)) != nil {
-            let updates = self.state.withLock { $0.feed.takeUpdates() }
-            guard !updates.isEmpty else { return }
+            let (pages, isHeld) = self.state.withLock { ($0.feed.takePages(), $0.host.isHeld) }
+            guard !pages.isEmpty else { return }
             pause = Self.batchTime
-            for (partner, update) in updates {
+            for page in pages {
+                let update = AddressUpdate(page, node: self.broker.identity.name, isHeld: isHeld)
                 do {
-                    _ = try await node.send(update, ofPeer: partner, within: .seconds(2))
+                    _ = try await node.send(update, ofPeer: page.peer, within: .seconds(2))
                 } catch {
                     pause = Self.retryTime
-                    await self.onUpdateFailed(error, for: partner, node)
+                    await self.onUpdateFailed(error, for: page.peer, node)
                 }
             }
         }

@@ -17,6 +17,21 @@ package struct AddressUpdate: ControlRequest, Equatable {
     package var closed: [UInt64] = []
 }
 
+extension AddressUpdate {
+    /// The open connections to the virtual address, by their numbers.
+    package typealias Feed = PeerChangeFeed<UInt64, VirtualClient.Endpoint>
+
+    package init(_ page: Feed.Page, node: String, isHeld: Bool) {
+        self.init(
+            node: node,
+            isHeld: isHeld,
+            isFirst: page.isFirst,
+            opened: page.changed,
+            closed: page.removed.sorted()
+        )
+    }
+}
+
 /// Asks for the connections that another host has had to the virtual address, for `node wake`.
 package struct StaleConnectionsRequest: ControlRequest {
     package static let command: String = "stale-connections"

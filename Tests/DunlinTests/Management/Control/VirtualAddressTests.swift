@@ -16,13 +16,17 @@ private func client(
     return client
 }
 
-struct ConnectionFeedTests {
+struct AddressUpdateTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    private func deliver(_ feed: inout ConnectionFeed, to partner: inout PartnerConnections) -> Int {
+    private func deliver(
+        _ feed: inout AddressUpdate.Feed,
+        to partner: inout PartnerConnections,
+        isHeld: Bool = false
+    ) -> Int {
         var count = 0
-        while let (_, update) = feed.takeUpdates().first {
-            partner.apply(update, now: self.start)
+        while let page = feed.takePages().first {
+            partner.apply(AddressUpdate(page, node: "gw1", isHeld: isHeld), now: self.start)
             count += 1
         }
         return count
@@ -33,28 +37,28 @@ struct ConnectionFeedTests {
     }
 
     @Test func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
-        var (feed, partner) = (ConnectionFeed(node: "gw1"), PartnerConnections())
-        for number in 1...1200 { feed.onConnection(UInt64(number), client(UInt64(number)).endpoint) }
-        #expect(feed.takeUpdates().isEmpty)
+        var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
+        for number in 1...1200 { feed.update(UInt64(number), to: client(UInt64(number)).endpoint) }
+        #expect(feed.takePages().isEmpty)
         feed.restart(for: "gw2")
         #expect(self.deliver(&feed, to: &partner) == 3)
         #expect(self.ports(partner, afterSeconds: 100) == Array(1...1200))
         #expect(partner.isHeld(by: "gw1") == false)
         #expect(self.deliver(&feed, to: &partner) == 0)
-        feed.setHeld(true)
-        #expect(self.deliver(&feed, to: &partner) == 1)
+        feed.notifyAll()
+        #expect(self.deliver(&feed, to: &partner, isHeld: true) == 1)
         #expect(partner.isHeld(by: "gw1") == true)
     }
 
     @Test(arguments: [false, true])
     func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
-        var (feed, partner) = (ConnectionFeed(node: "gw1"), PartnerConnections())
+        var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         feed.restart(for: "gw2")
-        for number: UInt64 in [1, 2] { feed.onConnection(number, client(number).endpoint) }
+        for number: UInt64 in [1, 2] { feed.update(number, to: client(number).endpoint) }
         _ = self.deliver(&feed, to: &partner)
-        feed.onConnection(1, nil)
+        feed.update(1, to: nil)
         if isUpdateLost {
-            _ = feed.takeUpdates()
+            _ = feed.takePages()
             feed.restart(for: "gw2")
         }
         _ = self.deliver(&feed, to: &partner)
