@@ -19,6 +19,10 @@ struct InFlightMessages {
     /// The index of the first entry that was not sent on the current connection.
     private var nextToRepeat = 0
     private var lastPacketID: UInt16 = 0
+    /// Whether the entries' identifiers, followed by `lastPacketID`, ascend from the oldest entry's. They do not if they
+    /// have wrapped around while that message was in flight. Until they do again, lookups search all entries, and
+    /// settled entries are removed at once to keep that search short.
+    private var isInSequence: Bool = true
 
     var isEmpty: Bool { self.entries.isEmpty }
     /// Includes settled entries that wait for earlier ones.
@@ -29,13 +33,15 @@ struct InFlightMessages {
 
     /// Returns an identifier that is used by neither a message in flight nor a pending request.
     mutating func newPacketID(besides isTaken: (UInt16) -> Bool) -> UInt16 {
-        var hasReachedOldest = false
         while true {
             self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
             // Identifiers are assigned in sequence, so after wrapping around, the first one in use is the oldest
             // message's.
-            if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID { hasReachedOldest = true }
-            if hasReachedOldest, self.offset(of: self.lastPacketID) != nil { continue }
+            if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID {
+                self.removeSettled()
+                continue
+            }
+            if !self.isInSequence, self.has(self.lastPacketID) { continue }
             if !isTaken(self.lastPacketID) { return self.lastPacketID }
         }
     }
@@ -55,6 +61,7 @@ struct InFlightMessages {
             self.entries.append(entry)
             self.lastPacketID = message.packetID
         }
+        self.removeSettled()
     }
 
     /// Whether there is a message with this identifier.
@@ -73,14 +80,26 @@ struct InFlightMessages {
         self.entries[offset].isSettled = true
         while !self.entries.isEmpty, self.entries[0].isSettled {
             _ = self.entries.popFirst()
-            self.nextToRepeat -= 1
+            // The server may acknowledge a message that this connection has not sent again yet.
+            self.nextToRepeat = max(0, self.nextToRepeat - 1)
         }
+        if !self.isInSequence { self.removeSettled() }
         return receipt
+    }
+
+    /// Removes all settled entries, and determines whether the others are in sequence.
+    private mutating func removeSettled() {
+        self.nextToRepeat = (0..<self.nextToRepeat).count { !self.entries[$0].isSettled }
+        self.entries.removeAll { $0.isSettled }
+        self.isInSequence = (0..<self.entries.count).allSatisfy { offset in
+            let next = offset + 1 < self.entries.count ? self.entries[offset + 1].packetID : self.lastPacketID
+            return self.distance(to: self.entries[offset].packetID) <= self.distance(to: next)
+        }
     }
 
     /// Marks all unsettled messages for retransmission.
     mutating func onDisconnected() {
-        self.entries.removeAll { $0.isSettled }
+        self.removeSettled()
         for offset in 0..<self.entries.count { self.entries[offset].isSent = false }
         self.sentCount = 0
         self.nextToRepeat = 0
@@ -104,13 +123,16 @@ struct InFlightMessages {
         return nil
     }
 
-    /// Identifiers are assigned in sequence with few gaps, so an entry is at or shortly before the offset that its
-    /// identifier implies.
+    /// How far an identifier follows the oldest entry's. There are 65,535 identifiers, because 0 is not valid.
+    private func distance(to packetID: UInt16) -> Int {
+        (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
+    }
+
+    /// Identifiers in sequence have few gaps, so an entry is at or shortly before the offset that its identifier implies.
     private func offset(of packetID: UInt16) -> Int? {
         guard !self.entries.isEmpty else { return nil }
-        // There are 65,535 identifiers, because 0 is not valid.
-        let distance = (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
-        var offset = min(distance, self.entries.count - 1)
+        guard self.isInSequence else { return (0..<self.entries.count).first { self.entries[$0].packetID == packetID } }
+        var offset = min(self.distance(to: packetID), self.entries.count - 1)
         while offset >= 0 {
             if self.entries[offset].packetID == packetID { return self.entries[offset].isSettled ? nil : offset }
             offset -= 1
