@@ -43,7 +43,7 @@ struct DocumentationTests {
                 LinkHello(compressionOffered: 0, origin: "a", originEpoch: 1, target: "b", targetEpoch: 2, stream: 1)
             ),
             .helloResponse(
-                LinkHelloResponse(decision: .accepted, version: 3, name: "b", epoch: 2, frameBytesMax: 16 << 20)
+                LinkHelloResponse(decision: .accepted, version: 4, name: "b", epoch: 2, frameBytesMax: 16 << 20)
             ),
             .position(nextSequence: 1),
             .clocks(LinkClocks(monotonic: 0x0000_0193_0000_0000, wall: 0x0000_0193_0000_0001)),

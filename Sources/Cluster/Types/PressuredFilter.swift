@@ -12,9 +12,6 @@ package struct PressuredFilter: Hashable, Sendable {
         case busyGroup = 3
     }
 
-    /// Applies to a peer of release 0.3.0, which cannot say when its members are busy.
-    package static var allGroupsBusy: PressuredFilter { PressuredFilter(.busyGroup, filter: []) }
-
     package var condition: Condition
     /// Without a `$share` prefix, except for `busyGroup`.
     package var filter: [UInt8]

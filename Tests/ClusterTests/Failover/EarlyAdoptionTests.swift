@@ -138,7 +138,7 @@ struct EarlyAdoptionTests {
 
     // MARK: Control messages
 
-    @Test("the control messages of link version 3 have the documented bytes")
+    @Test("transfer claims, held replicas and ended sessions have the documented bytes")
     func controlMessages() throws {
         let claim = MigrationMessage.Claim(
             number: 1,

@@ -36,7 +36,7 @@ enum GoldenFrames {
     static let all: [(LinkFrame, String)] = [
         (
             .hello(hello),
-            "26 01 44 4e 4c 4b 03 04 01 00 01 02 03 04 05 06 07 08 00 00 00 00 00 00 00 09 "
+            "26 01 44 4e 4c 4b 04 04 01 00 01 02 03 04 05 06 07 08 00 00 00 00 00 00 00 09 "
                 + "00 00 00 00 00 00 00 03 01 61 02 62 63"
         ),
         (
@@ -312,7 +312,7 @@ struct LinkFrameTests {
         LinkFrame.hello(hello).encode(into: &buffer)
         #expect(
             buffer.hexadecimal
-                == "28 01 44 4e 4c 4b 03 04 01 00 01 02 03 04 05 06 07 08 00 00 00 00 00 00 00 09 "
+                == "28 01 44 4e 4c 4b 04 04 01 00 01 02 03 04 05 06 07 08 00 00 00 00 00 00 00 09 "
                 + "00 00 00 00 00 00 00 03 01 61 02 62 63 01 64"
         )
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)

@@ -50,7 +50,7 @@ struct LinkFailuresTests {
         let node = try await RunningNode.start("a")
         try await self.send(ByteBuffer(string: "GET / HTTP/1.1\r\n\r\n"), to: node)
         #expect(try await self.counters(node) == ["strangers": 1])
-        for versions in [(7, 9), (1, 1), (1, 2), (1, 3)] as [(UInt8, UInt8)] {
+        for versions in [(7, 9), (1, 2), (1, 3), (3, 4)] as [(UInt8, UInt8)] {
             let hello = LinkHello(
                 versionMin: versions.0,
                 versionMax: versions.1,

@@ -202,7 +202,6 @@ struct UnresponsiveHolderTests {
         for seed in UInt64(1)...8 {
             for client in live { locationTable.note(client, at: "a", epoch: 1) }
             let message = MigrationMessage.census(ClientCensus(of: live.map(StableHash.hash(_:)), seed: seed))
-            #expect(try MigrationMessage.forVersion3(message.encode()) == RecordBatch.voidControl)
             guard case .census(let census) = try MigrationMessage.decode(message.encode()) else {
                 throw CancellationError()
             }

@@ -42,7 +42,7 @@ struct WillFlushTests {
 
     @Test("the hello response carries the position at which connection announcements resume")
     func resumes() throws {
-        let response = LinkHelloResponse(decision: .accepted, version: 3, name: "a", epoch: 1, connectionSerial: 9)
+        let response = LinkHelloResponse(decision: .accepted, version: 4, name: "a", epoch: 1, connectionSerial: 9)
         let frame = LinkFrame.helloResponse(response)
         var decoder = LinkFrameDecoder(frameBytesMax: 100)
         frame.encode(into: &decoder.buffer)

@@ -145,8 +145,6 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     // MARK: Retained messages and time
 
-    func control(_ body: ByteBuffer, forVersion version: UInt8) throws(LinkError) -> ByteBuffer { body }
-
     var retainedCount: Int { self.retained.count }
 
     /// Fixed clock readings that replace the real time.

@@ -39,7 +39,7 @@ package struct CheckReport: Hashable, Sendable {
     /// that lags slightly is compared with the state that it should equal.
     static let statesMax = 256
     static let reasonBytesMax = 256
-    /// The size of an unused field that link version 3 requires.
+    /// The size of an unused field, which remains part of the wire format.
     private static let reservedBytes: Int = 8 * LinkProtocol.retainedBuckets
 
     /// The number of the request that this answers.

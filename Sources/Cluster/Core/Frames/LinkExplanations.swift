@@ -24,9 +24,7 @@ extension LinkHelloResponse.Decision {
     package var explanation: String {
         switch self {
         case .accepted: "accepted"
-        case .noCommonVersion:
-            "the nodes have no link protocol version in common; upgrade one release at a time, and upgrade nodes older "
-                + "than 0.3.0 to 0.3.0 first"
+        case .noCommonVersion: "the nodes have no link protocol version in common; upgrade one release at a time"
         case .unknownMember: "the acceptor does not know the initiator as a member yet"
         case .staleOrigin: "the acceptor knows a later boot epoch of the initiator"
         case .wrongTarget: "the acceptor has restarted or is a different node"

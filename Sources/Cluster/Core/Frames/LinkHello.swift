@@ -3,7 +3,7 @@ package enum LinkProtocol {
     /// The first bytes of every hello: "DNLK".
     package static let magic: UInt32 = 0x444E_4C4B
     /// The oldest and newest protocol version this release speaks.
-    package static let versionMin: UInt8 = 3
+    package static let versionMin: UInt8 = 4
     package static let versionMax: UInt8 = 4
     /// The purpose of a connection: messages, or replication of the initiator's storage.
     package static let messageLane: UInt8 = 0

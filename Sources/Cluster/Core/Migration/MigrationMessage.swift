@@ -31,7 +31,7 @@ package enum MigrationMessage: Hashable, Sendable {
         package var isMerge: Bool = false
         /// The sender has a residual queue for the client, which looks like a session after a restart or failover.
         package var hasResidualQueue: Bool = false
-        /// See `SessionClaim.deletionStamp`. Link version 3 cannot carry it.
+        /// See `SessionClaim.deletionStamp`.
         package var deletionStamp: Int64?
 
         package init(
@@ -337,23 +337,6 @@ extension MigrationMessage {
             body.writeInteger(session.userName == nil ? 0 : 1 as UInt8)
             body.writeText(session.clientID)
             if let userName = session.userName { body.writeText(userName) }
-        }
-    }
-
-    /// Removes what link version 3 lacks from a message that this node has encoded. A census becomes a placeholder.
-    package static func forVersion3(_ body: ByteBuffer) throws(LinkError) -> ByteBuffer {
-        func stripped(_ claim: Claim) -> Claim {
-            var claim: Claim = claim
-            claim.deletionStamp = nil
-            return claim
-        }
-        let kind: UInt8? = body.getInteger(at: body.readerIndex)
-        if kind == Kind.census.rawValue { return RecordBatch.voidControl }
-        guard kind == Kind.claim.rawValue || kind == Kind.claims.rawValue else { return body }
-        switch try Self.decode(body) {
-        case .claim(let claim): return Self.claim(stripped(claim)).encode()
-        case .claims(let claims): return Self.claims(claims.map(stripped)).encode()
-        default: return body
         }
     }
 

@@ -160,10 +160,6 @@ final class ClusterHost: LinkHost {
 
     // MARK: Retained messages
 
-    func control(_ body: ByteBuffer, forVersion version: UInt8) throws(LinkError) -> ByteBuffer {
-        version == 3 ? try MigrationMessage.forVersion3(body) : body
-    }
-
     var retainedCount: Int { self.retained.count }
 
     func retainedDigests() -> [UInt64] {

@@ -124,8 +124,7 @@ final class OutboxLane: OutletBacking {
 
     /// Passes a queued segment to the link.
     func send(_ segment: OutboxSegment, _ records: ByteBuffer, over link: OutgoingLink) {
-        // Release 0.3.0 would not deliver marked records.
-        let marks: Bool = link.feed?.version != 3 && segment.progress.direct == .queued(isLate: true)
+        let marks: Bool = segment.progress.direct == .queued(isLate: true)
         link.collect()
         self.outlet.appended += UInt64(segment.count)
         self.lastPosition = self.outlet.appended

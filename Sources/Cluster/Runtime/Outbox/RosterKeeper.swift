@@ -99,11 +99,6 @@ final class RosterKeeper {
         let now: NIODeadline = self.hub.loop.now
         self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
         self.doubted = self.doubted.filter { now < $0.value.until }
-        // Release 0.3.0 sends no reports.
-        for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasReplicas(peer.name)
-        {
-            self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
-        }
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
         for entry in self.roster.all where entry.state != .released && self.hub.peers[entry.node.name] == nil {
             guard let failoverRecord: LinkHello.FailoverRecord = self.failover.core.failoverRecords[entry.node.name],

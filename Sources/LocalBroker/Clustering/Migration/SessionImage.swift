@@ -24,7 +24,6 @@ import Protocol
 /// filter, key     length u16, bytes
 /// ```
 ///
-/// Version 2 ends before the merge epoch. Release 0.3.0 sends it to a peer with which it has not had a link yet.
 /// A state whose earlier messages were sent in pages is preceded by `afterPages`.
 enum SessionImage {
     private static let version: UInt8 = 3
@@ -72,7 +71,7 @@ enum SessionImage {
         self.encode(state.queue, into: &buffer)
         self.encode(state.offlineDeadlines, nowMilliseconds, into: &buffer)
         self.encode(state.failedPrimary, into: &buffer)
-        // A carried identifier is written twice. Release 0.3.0 ignores the repetition, and sends PUBREL for it too.
+        // A carried identifier is written twice.
         let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
         buffer.writePacketIDs(state.owedReleases.all + carried + carried)
         buffer.writeInteger(state.mergeEpoch)
@@ -184,7 +183,7 @@ enum SessionImage {
         state.shares = subscribed.shares
         state.isOfflineInGroups = subscribed.isOfflineInGroups
         state.userName = subscribed.userName
-        guard let version = bytes.readInteger(as: UInt8.self), (2...self.version).contains(version),
+        guard bytes.readInteger(as: UInt8.self) == self.version,
             let expiry = bytes.readInteger(as: UInt32.self),
             let lastPacketID = bytes.readInteger(as: UInt16.self),
             bytes.readPacketIDs({ _ = state.received.insert($0) })
@@ -194,7 +193,7 @@ enum SessionImage {
             self.decodeQueue(&bytes, shares, shift, into: &state),
             self.decodeOfflineDeadlines(&bytes, nowMilliseconds, into: &state),
             self.decodeFailedPrimary(&bytes, into: &state), self.decodeReleases(&bytes, into: &state),
-            version < 3 || self.decodeReconciliation(&bytes, into: &state)
+            self.decodeReconciliation(&bytes, into: &state)
         else { return nil }
         state.queue.lastPacketID = lastPacketID
         return bytes.readableBytes == 0 ? (state: state, shares: shares) : nil

@@ -52,7 +52,7 @@ final class PressureTable: Sendable {
     func isBusy(group filter: [UInt8], at peer: PeerSlot) -> Bool {
         guard self.conditions.load(ordering: .relaxed) & Self.bit(.busyGroup) != 0 else { return false }
         let filters: Set<PressuredFilter> = self.sources.withLock { $0[.peer(peer)] ?? [] }
-        return filters.contains(PressuredFilter(.busyGroup, filter: filter)) || filters.contains(.allGroupsBusy)
+        return filters.contains(PressuredFilter(.busyGroup, filter: filter))
     }
 
     /// Avoids `rawValue`, which would be a call into another module for every message.

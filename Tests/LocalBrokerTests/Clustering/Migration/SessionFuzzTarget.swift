@@ -36,7 +36,6 @@ struct SessionFuzzTarget: FuzzTarget {
         }
         var images = [SessionImage.encode(plain.subscriptions), SessionImage.encode(messages: log)]
         images += [SessionState(), plain, full].map { SessionImage.encode($0, nowMilliseconds: 5) }
-        images.append(SessionImageTests.version2)
         return images.map { Array($0.readableBytesView) }
     }
 

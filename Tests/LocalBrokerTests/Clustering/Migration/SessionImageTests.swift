@@ -166,21 +166,12 @@ struct SessionImageTests {
         #expect(decoded.failedPrimary == FailedPrimary(node: 77, batch: 6, messages: Array(messages.prefix(2))))
     }
 
-    static let version2 = ByteBuffer(bytes: [
-        2, 0, 0, 0, 60, 0, 7,  // Version, expiry and last packet identifier.
-        0, 0, 0, 1, 0, 5,  // One QoS 2 receipt.
-        0, 0, 0, 0, 0, 0,  // No retained deliveries or shared subscriptions.
-        0, 0, 0, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4, 1, 0, 1, 0x74,  // One queued message.
-        0, 0,  // Not offline, and no failed node.
-        0, 0, 0, 1, 0, 9,  // One PUBREL to send.
-    ])
-
-    @Test("a version 2 image, which release 0.3.0 can send, is read")
-    func readsVersion2() throws {
-        let state = try #require(SessionImage.decode(Self.version2, subscribed: SessionState(), nowMilliseconds: 5))
-        #expect(state.expirySeconds == 60 && state.queue.lastPacketID == 7)
-        #expect(state.received.all == [5] && state.owedReleases.all == [9])
-        #expect(self.messages(state).count == 1)
+    @Test("an image of another version is rejected", arguments: [2, 4] as [UInt8])
+    func otherVersion(version: UInt8) {
+        var image = SessionImage.encode(SessionState(), nowMilliseconds: 5)
+        #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.expirySeconds != nil)
+        image.setInteger(version, at: image.readerIndex)
+        #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.expirySeconds == nil)
     }
 
     @Test("the image includes the identifiers for which PUBREL is still owed")

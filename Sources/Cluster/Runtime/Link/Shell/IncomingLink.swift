@@ -345,7 +345,6 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.via = hello.via
         self.hub.onIdentified(self.source)
         self.input.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
-        if self.peer != nil, response.version == 3 { self.hub.host.setPressure([.allGroupsBusy], of: peer.outlet) }
         self.writeReporter = self.peer.map { WriteReporter(link: self, peer: $0) }
         try self.setUpInput(isCompressed: response.compression == .zstd)
         guard let primary = self.primary else { return }

@@ -22,7 +22,6 @@ final class LinkFeed {
     private var snapshot: SnapshotCursor?
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
-    let version: UInt8
     /// The peer may not have this node's current pressured filters.
     var isPressureStale: Bool = true
     private var hasSentPressure: Bool = false
@@ -37,7 +36,6 @@ final class LinkFeed {
     /// - Parameter tableSequence: the last change of this node's table that the peer has.
     init(
         output: LinkOutput,
-        version: UInt8,
         isEncrypted: Bool,
         host: any LinkHost,
         tableSequence: UInt64,
@@ -45,7 +43,6 @@ final class LinkFeed {
         recordBytesMax: Int
     ) {
         self.output = output
-        self.version = version
         self.verifiedPasswordsCursor = isEncrypted ? 0 : nil
         self.host = host
         self.tableCursor = tableSequence
@@ -81,8 +78,7 @@ final class LinkFeed {
             try self.sendChanges(of: table)
             if self.isPressureStale { try self.sendPressure() }
             try self.sendCompletedJobs()
-            if var batch {
-                if batch.isControl { batch.records = try self.host.control(batch.records, forVersion: self.version) }
+            if let batch {
                 if batch.sequenced > 0,
                     self.host.hasNewWaitingPublisher(after: &self.waitingPublisherAnnounced, now: now)
                 {

@@ -87,9 +87,6 @@ package protocol LinkHost: AnyObject {
 
     // MARK: Retained messages
 
-    /// Converts a control message, which is queued before the version of its connection is known.
-    func control(_ body: ByteBuffer, forVersion version: UInt8) throws(LinkError) -> ByteBuffer
-
     var retainedCount: Int { get }
 
     /// The digest of each bucket of retained messages.

@@ -276,7 +276,6 @@ package final class OutgoingLink: LinkInitiator {
         output.offload(to: self.hub.workers, for: self)
         let feed = LinkFeed(
             output: output,
-            version: response.version,
             isEncrypted: self.opening != nil,
             host: self.hub.host,
             tableSequence: response.tableSequence,
