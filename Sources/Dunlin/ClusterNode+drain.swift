@@ -3,22 +3,11 @@ import DunlinControl
 package import Gossip
 import LocalBroker
 import Logging
-package import NIOCore
+import NIOCore
 import Synchronization
 
 /// Draining: a stopping node first redirects its clients to other nodes.
 extension ClusterNode {
-    /// The maximum duration of a stop after the drain notice, excluding the final disk writes. A supervisor must not
-    /// kill the node sooner.
-    ///
-    /// Migrating many sessions takes additional time. If the node is killed meanwhile, they remain in its storage and
-    /// replica.
-    package static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
-        let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
-        let clients = .seconds(Int64(drainSeconds)) + Broker.finishingTimeMax
-        return clients + NodeLifecycle.handoverTimeout + links + GossipProfile.leaveTimeMax
-    }
-
     /// Whether the node still accepts clients, but is about to stop or to release the virtual address.
     package var isLeaving: Bool { self.state.withLock(\.isLeaving) || self.virtualAddress?.isReleasing == true }
 

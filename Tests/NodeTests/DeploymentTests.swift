@@ -1,9 +1,12 @@
 import ArgumentParser
+import Cluster
+import Gossip
 import NIOCore
 import Testing
 
 @testable import Dunlin
 @testable import DunlinFiles
+@testable import LocalBroker
 @testable import node
 
 @Suite("The files in deploy")
@@ -13,6 +16,17 @@ struct DeploymentTests {
         return try TextFile.read("\(root)/deploy/\(name)", bytesMax: 1 << 20)
     }
 
+    /// The maximum duration of a stop after the drain notice, excluding the final disk writes. A supervisor must not
+    /// kill the node sooner.
+    ///
+    /// Migrating many sessions takes additional time. If the node is killed meanwhile, they remain in its storage and
+    /// replica.
+    private static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
+        let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
+        let clients = TimeAmount.seconds(Int64(drainSeconds)) + Connection.finishingTimeMax
+        return clients + NodeLifecycle.handoverTimeout + links + GossipProfile.leaveTimeMax
+    }
+
     @Test(
         "the systemd and Compose stop timeouts are longer than a graceful stop",
         arguments: [("dunlin.service", "TimeoutStopSec="), ("docker-compose.yml", "  stop_grace_period: ")]
@@ -20,17 +34,15 @@ struct DeploymentTests {
     func stopTime(file: String, key: String) throws {
         let lines = try Self.text(file).split(separator: "\n").filter { $0.hasPrefix(key) }
         let seconds = try #require(lines.first.flatMap { Int64($0.dropFirst(key.count).filter(\.isNumber)) })
-        let stop = ClusterNode.stopTimeMax(drainSeconds: try NodeOptions.parse([]).configuration.drainSeconds)
+        let stop = Self.stopTimeMax(drainSeconds: try NodeOptions.parse([]).configuration.drainSeconds)
         // The margin is for the last writes, which can be slow on a busy disk.
         #expect(.seconds(seconds) >= stop + .seconds(5))
         #expect(lines.count == 1)
     }
 
-    @Test("a longer drain time extends the maximum stop time by the same amount")
+    @Test("--drain-time sets the duration of a drain")
     func drainTime() throws {
         let node = try NodeOptions.parse(["--drain-time", "60"]).configuration
         #expect(node.drainSeconds == 60)
-        let difference = ClusterNode.stopTimeMax(drainSeconds: 60) - ClusterNode.stopTimeMax(drainSeconds: 0)
-        #expect(difference == .seconds(60))
     }
 }

@@ -88,16 +88,6 @@ struct EncoderTests {
         #expect(Array(buffer: buffer) == bytes("30 04 0001 61 61"))
     }
 
-    @Test("the packet identifier can be patched")
-    func patchedPacketID() throws {
-        let header = PublishHeader(version: .v5, qos: .atLeastOnce, packetID: 1)
-        var output = Self.encode(header, "abc", [], [UInt8](repeating: 0, count: 300))
-        let offset = header.packetIDOffset(topicLength: 3, payloadLength: 300)
-        output[offset] = 0x12
-        output[offset + 1] = 0x34
-        #expect(try publishView(output, .v5)?.packetID == 0x1234)
-    }
-
     @Test("a PUBLISH above the maximum packet size is not written")
     func tooLarge() {
         // Claims the length without touching the memory: the size is checked before the copy.

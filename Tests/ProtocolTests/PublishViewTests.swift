@@ -28,7 +28,6 @@ struct PublishViewTests {
         #expect(Self.full[view.payload] == [0x21])
         #expect(view.topicAlias == 1)
         #expect(view.messageExpiryInterval == 10)
-        #expect(view.hasSubscriptionIdentifier)
     }
 
     @Test("before MQTT 5 there are no properties")
@@ -46,7 +45,6 @@ struct PublishViewTests {
         let view = try #require(try publishView(Self.full, .v5, from: .server))
         let kept = bytes("01 01 03 0001 74 08 0003 72 2F 31 09 0002 01 02 26 0001 6B 0001 76")
         #expect(!view.canForwardPropertiesUnchanged)
-        #expect(view.forwardedPropertiesLength == kept.count)
         #expect(Self.forwarded(Self.full, view) == kept)
     }
 

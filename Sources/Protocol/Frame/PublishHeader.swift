@@ -67,17 +67,6 @@ package struct PublishHeader: Sendable {
         return 1 + VariableByteInteger.encodedLength(remaining) + remaining
     }
 
-    /// The offset of the packet identifier in a packet with these lengths, for callers that encode a packet once and
-    /// patch it for each receiver. Meaningful at QoS 1 and 2.
-    package func packetIDOffset(topicLength: Int, propertiesLength: Int = 0, payloadLength: Int) -> Int {
-        let remaining = self.remainingLength(
-            topicLength,
-            propertiesLength + self.ownPropertiesLength,
-            payloadLength
-        )
-        return 1 + VariableByteInteger.encodedLength(remaining) + 2 + topicLength
-    }
-
     /// Appends the packet and returns its size; appends nothing and returns 0 if it is larger than a packet can be.
     /// - Parameters:
     ///   - topic: a valid topic name of at most 65,535 bytes; empty only with a topic alias.

@@ -88,20 +88,11 @@ package struct PublishView: Sendable {
         self.subscriptionIdentifierBytes = properties.subscriptionIdentifierBytes
     }
 
-    /// Whether the packet carries a subscription identifier, which only a server may send.
-    package var hasSubscriptionIdentifier: Bool { self.subscriptionIdentifierBytes > 0 }
-
     // MARK: Forwarding
 
     /// Whether the property bytes can be forwarded as they are: nothing in them is for this hop only.
     package var canForwardPropertiesUnchanged: Bool {
         self.topicAlias == 0 && self.messageExpiryInterval == nil && self.subscriptionIdentifierBytes == 0
-    }
-
-    /// How many bytes `appendForwardedProperties` appends.
-    package var forwardedPropertiesLength: Int {
-        self.propertiesEnd - self.propertiesStart - self.subscriptionIdentifierBytes
-            - (self.topicAlias == 0 ? 0 : 3) - (self.messageExpiryInterval == nil ? 0 : 5)
     }
 
     /// Appends the properties to forward, unchanged and in order [MQTT-3.3.2-17], without a length prefix. It omits the

@@ -58,10 +58,10 @@ struct ReplicaSetTests {
         try test.fill("b", generation: 1)
         let members: [ReplicaPlacement.Member] = [.init(name: "b", isDraining: true), .init(name: "c")]
         #expect(test.replicaNodes.onMembers(members, now: now) == [.connect("c")])
-        #expect(test.replicaNodes.phases.map(\.name) == ["b", "c"])
+        #expect(test.replicaNodes.replicas.map(\.name) == ["b", "c"])
         #expect(!test.replicaNodes.lacksInSyncReplica)
         try test.fill("c", generation: 2)
-        #expect(test.replicaNodes.phases.map(\.name) == ["c"])
+        #expect(test.replicaNodes.replicas.map(\.name) == ["c"])
     }
 
     @Test("waiting batches are released when the replica node is gone")

@@ -85,7 +85,7 @@ struct ReplicaSimulation {
 
     /// Deletes a row from an in-sync replica, and runs until there is a correct replica again.
     mutating func loseValue() throws {
-        let names = self.primary.phases.filter { $0.phase == .inSync }.map(\.name)
+        let names = self.primary.replicas.filter { $0.phase == .inSync }.map(\.name)
         let name = try #require(names.first)
         let keys = try #require(self.nodes[name]).replica.values.keys.filter { $0.table != .settings }
         let key = try #require(keys.min { "\($0)" < "\($1)" })
@@ -109,7 +109,7 @@ struct ReplicaSimulation {
     /// Whether a replica is in sync and has applied the last batch.
     private var isSettled: Bool {
         !self.primary.lacksInSyncReplica && self.released == self.batch && self.submitted.isEmpty
-            && self.primary.phases.allSatisfy { name, phase in
+            && self.primary.replicas.allSatisfy { name, phase, _ in
                 phase == .inSync && self.nodes[name]?.receiver.applied?.batch == self.batch
                     && self.nodes[name]?.replica == self.store.replicated
             }
@@ -189,7 +189,7 @@ struct ReplicaSimulation {
     private mutating func check(_ through: UInt64) {
         #expect(through > self.released && through <= self.batch)
         self.released = through
-        for (name, phase) in self.primary.phases where phase == .inSync {
+        for (name, phase, _) in self.primary.replicas where phase == .inSync {
             guard let node = self.nodes[name], !node.isEmpty else { continue }
             guard let applied = node.receiver.applied else {
                 // The member has refused the replica since, and the primary is about to learn that.

@@ -51,7 +51,6 @@ enum Invariants {
         }
         var forwarded = ByteBuffer()
         view.appendForwardedProperties(from: input.span.bytes, into: &forwarded)
-        if forwarded.readableBytes != view.forwardedPropertiesLength { return "forwarded length is wrong" }
         var expected = publish.properties
         expected.topicAlias = nil
         expected.messageExpiryInterval = nil

@@ -325,7 +325,8 @@ final class VirtualNode: @unchecked Sendable {
         process.loop.isDead = true
         if self.disk != nil {
             let replicas: [any Storage] = process.failover.hostedReplicas?.stores.compactMap(\.completeStorage) ?? []
-            let promoted: [any Storage] = process.failover.promotions?.promoted.values.compactMap(\.replica?.storage) ?? []
+            let promoted: [any Storage] =
+                process.failover.promotions?.promoted.values.compactMap(\.replica?.storage) ?? []
             self.storedReplicas = replicas + promoted
         }
         self.isServing = false

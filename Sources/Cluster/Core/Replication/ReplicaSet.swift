@@ -106,12 +106,7 @@ package struct ReplicaSet: Sendable {
     /// Whether the storage may write the next batch. If not, it must wait for the replicas to catch up.
     package var mayStore: Bool { !self.replicaNodes.contains(where: \.sender.isFull) }
 
-    /// The members that have a replica or are receiving one, and the phase of each.
-    package var phases: [(name: String, phase: ReplicaSender.Phase)] {
-        self.replicaNodes.map { ($0.name, $0.sender.phase) }
-    }
-
-    /// The same, with the last batch that each member has confirmed.
+    /// The members that have a replica or are receiving one, with the phase and the last confirmed batch of each.
     package var replicas: [(name: String, phase: ReplicaSender.Phase, batch: UInt64)] {
         self.replicaNodes.map { ($0.name, $0.sender.phase, $0.sender.confirmed.batch) }
     }

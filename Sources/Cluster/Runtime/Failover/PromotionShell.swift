@@ -135,9 +135,6 @@ final class PromotionShell {
         }
     }
 
-    /// For the simulator, which carries them over to the next process.
-    var promotedStorages: [any Storage] { self.promoted.values.compactMap(\.replica?.storage) }
-
     /// The primaries whose replicas this node would promote, or has promoted.
     private var heldReplicas: [NodeID] {
         (self.hostedReplicas.replicatedPrimaries.filter(self.isNewest) + self.promoted.keys).sorted()

@@ -1,4 +1,4 @@
-package import NIOCore
+import NIOCore
 
 /// Completes a connection's exchanges before a planned disconnection, so that neither side has to send a message again.
 extension Connection {
@@ -25,8 +25,6 @@ extension Connection {
 }
 
 extension Broker {
-    package static var finishingTimeMax: TimeAmount { Connection.finishingTimeMax }
-
     /// Returns when the clients' exchanges are complete or overdue. The caller must then disconnect these clients.
     package func finishExchanges(onlyAtVirtualAddress: Bool) async {
         let start = NIODeadline.now()

@@ -1,6 +1,6 @@
 /// Averages of several values over consecutive periods, in bounded memory. Times are seconds on a monotonic clock.
 struct TimeSeries: Sendable {
-    private struct Period: Sendable {
+    struct Period: Sendable {
         var start: Double
         var end: Double
         /// Each value multiplied by the time for which it held.
@@ -8,13 +8,11 @@ struct TimeSeries: Sendable {
     }
 
     private let range: HistoryRange
-    private var periods: [Period] = []
+    private(set) var periods: [Period] = []
 
     init(_ range: HistoryRange) {
         self.range = range
     }
-
-    var periodCount: Int { self.periods.count }
 
     /// Records values that held from `start` to `end`. Calls must be in chronological order.
     mutating func add(_ values: [Double], from start: Double, to end: Double) {

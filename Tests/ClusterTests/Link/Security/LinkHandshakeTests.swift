@@ -222,7 +222,7 @@ struct LinkHandshakeTests {
         let statistics = try #require(try await node.statistics().first)
         #expect(!statistics.isIncomingUp && statistics.tableSequence == 0 && statistics.messagesReceived == 0)
         #expect(try await node.seen().messages == 0)
-        #expect(try await node.run { _, hub in hub.handshakeCount } == 0)
+        #expect(try await node.run { _, hub in hub.handshakes.open } == 0)
         try await node.stop()
     }
 
@@ -253,7 +253,7 @@ struct LinkHandshakeTests {
             #expect(outsider.received == 0)
         }
         #expect(try await node.statistics().first?.isIncomingUp == false)
-        #expect(try await node.run { _, hub in hub.handshakeCount } == 0)
+        #expect(try await node.run { _, hub in hub.handshakes.open } == 0)
         try await node.stop()
     }
 
@@ -300,14 +300,13 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("links to public addresses are opened only with credentials", arguments: [false, true])
+    @Test("links to public addresses are allowed only with credentials", arguments: [false, true])
     func publicAddress(hasKey: Bool) async throws {
         let credentials = hasKey ? try Self.credentials([0]) : .none
-        let log = LogLines()
-        let node = try await RunningNode.start("a", log: log) { $0.credentials = credentials }
-        // This address is in TEST-NET-3 (RFC 5737), which is reserved for documentation.
-        try await node.meet("b", at: SocketAddress(ipAddress: "203.0.113.9", port: 7_947))
-        #expect(log.contains("peer has a public address") == !hasKey)
+        let node = try await RunningNode.start("a") { $0.credentials = credentials }
+        let address = try SocketAddress(ipAddress: "203.0.113.9", port: 7_947)
+        let mayConnect = try await node.run { _, hub in hub.mayConnect(to: address) }
+        #expect(mayConnect == hasKey)
         try await node.stop()
     }
 }
@@ -362,6 +361,6 @@ private final class UnauthenticatedPeer: ChannelInboundHandler, Sendable {
 extension RunningNode {
     /// Waits until this many unauthenticated connections are open.
     fileprivate func reaches(handshakes: Int) async throws -> Bool {
-        try await self.waitForHub { $0.handshakeCount == handshakes }
+        try await self.waitForHub { $0.handshakes.open == handshakes }
     }
 }

@@ -38,7 +38,7 @@ struct StatusHistoryTests {
         let step = interval * intervalsPerSample
         var series = TimeSeries(range)
         for index in 0..<2001 { series.add([1], from: Double(index) * step, to: Double(index + 1) * step) }
-        #expect(series.periodCount == range.pointCount + 2)
+        #expect(series.periods.count == range.pointCount + 2)
         let points = series.points(until: 2001 * step - interval)
         #expect(points.allSatisfy { $0.last == interval })
     }

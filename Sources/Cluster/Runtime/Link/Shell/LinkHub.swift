@@ -55,7 +55,7 @@ package final class LinkHub {
     private var lastIncoming: UInt64 = 0
     /// The credentials for new connections.
     var credentials: LinkCredentials
-    private var handshakes: HandshakeLimit
+    private(set) var handshakes: HandshakeLimit
     var failures = FailureLog()
     var refusals: RefusalHistory = RefusalHistory()
     var rejection: LinkRejection = LinkRejection()
@@ -332,9 +332,6 @@ package final class LinkHub {
     func onIdentified(_ source: HandshakeLimit.Source) {
         self.handshakes.onClosed(source)
     }
-
-    /// The number of unauthenticated connections.
-    var handshakeCount: Int { self.handshakes.open }
 
     func onIncomingClosed(_ link: IncomingLink) {
         self.incoming[link.number] = nil
