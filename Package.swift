@@ -144,7 +144,7 @@ let package = Package(
         ),
         .target(
             name: "DunlinClusterCore",
-            dependencies: ["DunlinClusterTypes", "DunlinStorage", "Protocol", nioCore, dequeModule],
+            dependencies: ["DunlinClusterTypes", "DunlinStorage", "Protocol", "Support", nioCore, dequeModule],
             path: "Sources/Cluster/Core",
             swiftSettings: settings
         ),

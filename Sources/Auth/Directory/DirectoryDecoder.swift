@@ -1,3 +1,5 @@
+import Support
+
 /// Directory data that cannot be read. The message never quotes the data.
 package struct DirectoryFormatError: Error, Equatable, Sendable, CustomStringConvertible {
     package let description: String
@@ -55,16 +57,15 @@ struct DirectoryDecoder {
     }
 
     mutating func number() throws(DirectoryFormatError) -> Int64 {
-        var value: Int64 = 0
-        var shift: Int64 = 0
-        while shift < 63 {
-            let byte: UInt8 = try self.byte()
-            if byte == 0, shift > 0 { break }
-            value |= Int64(byte & 0x7f) &<< shift
-            if byte < 0x80 { return value }
-            shift += 7
+        let value: UInt64?
+        do {
+            // Nine bytes hold 63 bits, so the number fits an `Int64`.
+            value = try LEB128.read(self.bytes, at: &self.offset, bytesMax: 9)
+        } catch {
+            throw DirectoryFormatError("invalid number")
         }
-        throw DirectoryFormatError("invalid number")
+        guard let value else { throw DirectoryFormatError("truncated") }
+        return Int64(value)
     }
 
     mutating func id() throws(DirectoryFormatError) -> UInt128 {

@@ -1,3 +1,5 @@
+import Support
+
 /// Writes the binary format of records, which is used both in storage and between nodes.
 ///
 ///     record  = format(1) key number(deletionStamp) list(id content) list(id)
@@ -55,12 +57,7 @@ struct DirectoryEncoder {
     }
 
     mutating func write(number: Int64) {
-        var rest: UInt64 = UInt64(number)
-        while rest >= 0x80 {
-            self.bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        self.bytes.append(UInt8(rest))
+        LEB128.forEachByte(of: UInt64(number)) { self.bytes.append($0) }
     }
 
     mutating func write(id: UInt128) {

@@ -1,62 +1,42 @@
 package import NIOCore
+import Support
 
-/// The variable-length integers of the link protocol: seven bits a byte, least significant group first, the top bit set
-/// on every byte but the last (LEB128, the same form as MQTT's variable byte integer, here up to ten bytes).
+/// The variable-length integers of the link protocol, which are in the format `LEB128`.
 ///
 /// Most numbers on a link are small, and the fewest bytes are the cheapest to compress.
 enum LinkInteger {
-    /// The longest form of a 64-bit number.
-    static let bytesMax = 10
-
     /// The length of `value` in bytes.
     static func size(of value: UInt64) -> Int {
         max(1, (UInt64.bitWidth - value.leadingZeroBitCount + 6) / 7)
     }
 
-    @inline(__always)
-    static func forEachByte(of value: UInt64, _ write: (UInt8) -> Void) {
-        var rest = value
-        while rest >= 0x80 {
-            write(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        write(UInt8(truncatingIfNeeded: rest))
-    }
-
     /// Reads a number at `offset`; `nil` if the bytes end before the number does.
     ///
     /// - Throws: `malformed` if it is longer than `bytesMax`, does not fit 64 bits, or is not in its shortest form.
-    ///   Each number has one encoding only, so that digests and golden frames can be compared as bytes.
     static func read(
         _ span: RawSpan,
         at offset: inout Int,
-        bytesMax: Int = LinkInteger.bytesMax
+        bytesMax: Int = LEB128.bytesMax
     ) throws(LinkError) -> UInt64? {
-        var value: UInt64 = 0
-        var shift: UInt64 = 0
-        var position = offset
-        while position < span.byteCount {
-            let byte = span.unsafeLoad(fromByteOffset: position, as: UInt8.self)
-            position += 1
-            let bits = UInt64(byte & 0x7F)
-            if shift == 63, bits > 1 { throw LinkError(.malformed, "integer exceeds 64 bits") }
-            value |= bits << shift
-            if byte & 0x80 == 0 {
-                if byte == 0, shift > 0 { throw LinkError(.malformed, "integer is not minimally encoded") }
-                offset = position
-                return value
+        do throws(LEB128.Failure) {
+            // A span is not a collection. `LEB128.read` stops at the end of the buffer, and offsets are never negative.
+            return try span.withUnsafeBytes { (bytes: UnsafeRawBufferPointer) throws(LEB128.Failure) -> UInt64? in
+                try LEB128.read(bytes, at: &offset, bytesMax: bytesMax)
             }
-            shift += 7
-            if position - offset >= bytesMax { throw LinkError(.malformed, "integer encoding is too long") }
+        } catch {
+            switch error {
+            case .exceeds64Bits: throw LinkError(.malformed, "integer exceeds 64 bits")
+            case .notMinimal: throw LinkError(.malformed, "integer is not minimally encoded")
+            case .tooLong: throw LinkError(.malformed, "integer encoding is too long")
+            }
         }
-        return nil
     }
 }
 
 extension ByteBuffer {
     /// Appends a variable-length integer.
     package mutating func writeLinkInteger(_ value: UInt64) {
-        LinkInteger.forEachByte(of: value) { self.writeInteger($0) }
+        LEB128.forEachByte(of: value) { self.writeInteger($0) }
     }
 }
 

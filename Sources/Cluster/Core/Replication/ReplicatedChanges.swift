@@ -1,6 +1,7 @@
 import DunlinClusterTypes
 package import DunlinStorage
 package import NIOCore
+import Support
 
 /// The encoding in which a primary sends the changes of a storage batch to a replica node.
 ///
@@ -182,7 +183,7 @@ private struct ChangeWriter {
     }
 
     private mutating func write(integer: UInt64) {
-        LinkInteger.forEachByte(of: integer) { self.bytes.append($0) }
+        LEB128.forEachByte(of: integer) { self.bytes.append($0) }
     }
 
     private mutating func write(session: UInt64) {

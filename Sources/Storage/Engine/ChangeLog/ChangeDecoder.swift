@@ -1,3 +1,5 @@
+import Support
+
 /// Decodes the output of `ChangeEncoder`.
 struct ChangeDecoder {
     private struct Malformed: Error {}
@@ -98,15 +100,10 @@ struct ChangeDecoder {
     private mutating func flag() throws -> Bool { try self.byte() != 0 }
 
     private mutating func integer<Number: FixedWidthInteger>() throws -> Number {
-        var value: UInt64 = 0
-        for shift: UInt64 in stride(from: 0, to: 64, by: 7) {
-            let byte: UInt8 = try self.byte()
-            value |= UInt64(byte & 0x7f) << shift
-            guard byte < 0x80 else { continue }
-            guard let number = Number(exactly: value) else { break }
-            return number
+        guard let value = try LEB128.read(self.bytes, at: &self.index), let number = Number(exactly: value) else {
+            throw Malformed()
         }
-        throw Malformed()
+        return number
     }
 
     private mutating func blob() throws -> [UInt8] {

@@ -1,3 +1,5 @@
+import Support
+
 /// The first byte of an encoded change. The values are part of the file format.
 enum ChangeTag: UInt8 {
     case putSetting = 1
@@ -108,12 +110,7 @@ struct ChangeEncoder {
     }
 
     private mutating func integer(_ number: some FixedWidthInteger) {
-        var rest: UInt64 = UInt64(truncatingIfNeeded: number)
-        while rest >= 0x80 {
-            self.bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        self.bytes.append(UInt8(truncatingIfNeeded: rest))
+        LEB128.forEachByte(of: UInt64(truncatingIfNeeded: number)) { self.bytes.append($0) }
     }
 
     private mutating func blob(_ content: some Collection<UInt8>) {
