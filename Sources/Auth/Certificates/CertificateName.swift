@@ -1,3 +1,5 @@
+import Support
+
 /// The subject or issuer of a certificate, in any of the string types that CAs use. (RFC 5280, section 4.1.2.4)
 struct CertificateName: Sendable {
     private struct Attribute: Sendable {
@@ -99,12 +101,12 @@ struct CertificateName: Sendable {
         let label: String? = Self.labels[identifier]
         var text: String = "\(label ?? identifier)="
         guard label != nil, let value: String = Self.decode(attribute.value) else {
-            let digits: [String] = attribute.value.encoded.map(Self.hexadecimal)
+            let digits: [String] = attribute.value.encoded.map { $0.paddedHex(uppercase: true) }
             return "\(text)#\(digits.joined())"
         }
         for (index, byte) in value.utf8.enumerated() {
             guard byte >= 0x20, byte <= 0x7E else {
-                text += "\\" + Self.hexadecimal(byte)
+                text += "\\" + byte.paddedHex(uppercase: true)
                 continue
             }
             let isLeading: Bool = index == 0 && "# ".utf8.contains(byte)
@@ -113,10 +115,6 @@ struct CertificateName: Sendable {
             text.unicodeScalars.append(Unicode.Scalar(byte))
         }
         return text
-    }
-
-    private static func hexadecimal(_ byte: UInt8) -> String {
-        (byte < 0x10 ? "0" : "") + String(byte, radix: 16, uppercase: true)
     }
 
     /// OpenSSL's short names.

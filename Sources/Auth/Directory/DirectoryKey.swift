@@ -64,7 +64,7 @@ package struct DirectoryKey: Hashable, Comparable, Codable, Sendable, CustomStri
             if byte >= 0x20, byte < 0x7f, byte != UInt8(ascii: "%") {
                 text.unicodeScalars.append(Unicode.Scalar(byte))
             } else {
-                text += (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+                text += "%" + byte.paddedHex(uppercase: true)
             }
         }
         return text

@@ -118,7 +118,7 @@ final class PacketTrace: ChannelDuplexHandler {
         var options: UInt8 = subscription.retainHandling.rawValue << 4
         if subscription.noLocal { options |= 0x04 }
         if subscription.retainAsPublished { options |= 0x08 }
-        let digits: String = (options < 0x10 ? "0" : "") + String(options, radix: 16)
+        let digits: String = options.paddedHex()
         return "Topic: \(subscription.filter), QoS: \(subscription.maximumQoS.rawValue), Options: 0x\(digits)"
     }
 }

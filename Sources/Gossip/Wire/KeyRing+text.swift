@@ -1,4 +1,5 @@
 internal import Crypto
+import Support
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -77,9 +78,6 @@ extension KeyRing.Key {
 
     /// A public name for the key: eight hexadecimal digits that reveal nothing about it.
     package var fingerprint: String {
-        SHA256.hash(data: self.bytes).prefix(4).map { byte in
-            let digits = String(byte, radix: 16)
-            return digits.count == 1 ? "0" + digits : digits
-        }.joined()
+        SHA256.hash(data: self.bytes).prefix(4).map { $0.paddedHex() }.joined()
     }
 }

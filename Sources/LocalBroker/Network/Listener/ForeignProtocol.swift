@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 
 /// A protocol that the listener does not expect, as recognised from a connection's first bytes.
 enum ForeignProtocol: Equatable {
@@ -87,9 +88,7 @@ enum ForeignProtocol: Equatable {
                 --\(listener.name)-proxy-protocol)
                 """
         case .text(let text): return "expected an MQTT CONNECT packet but received the text '\(text)'"
-        case .other(let byte):
-            return "expected an MQTT CONNECT packet but received the byte 0x\(byte < 16 ? "0" : "")"
-                + String(byte, radix: 16)
+        case .other(let byte): return "expected an MQTT CONNECT packet but received the byte 0x\(byte.paddedHex())"
         }
     }
 }

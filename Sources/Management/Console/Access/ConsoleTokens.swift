@@ -77,7 +77,7 @@ struct SecretHash: Hashable, Codable, Sendable {
     var text: String { self.bytes.base64EncodedString() }
 
     /// The first eight digits that `sha256sum` prints for the secret.
-    var fingerprint: String { self.bytes.prefix(4).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    var fingerprint: String { self.bytes.prefix(4).map { $0.paddedHex() }.joined() }
 
     init(_ secret: some StringProtocol) {
         self.bytes = Data(SHA256.hash(data: Data(secret.utf8)))

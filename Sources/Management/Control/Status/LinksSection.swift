@@ -140,8 +140,7 @@ extension LinksSection.Table {
     package init(_ version: UInt64, _ entries: Int, _ digest: UInt64) {
         self.version = version
         self.entries = entries
-        let digits = String(digest, radix: 16)
-        self.digest = String(repeating: "0", count: 16 - digits.count) + digits
+        self.digest = digest.paddedHex()
     }
 
     package var text: String { "entries \(self.entries), version \(self.version)" }

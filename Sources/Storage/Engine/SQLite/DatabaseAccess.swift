@@ -1,3 +1,5 @@
+import Support
+
 /// A connection to the database of a data directory.
 struct DatabaseAccess: Sendable {
     let queue: DatabaseQueue
@@ -55,7 +57,7 @@ struct DatabaseAccess: Sendable {
 
     /// A URI that marks the database as immutable, so that SQLite does not look for a write-ahead log.
     private static func unchanging(_ path: String) -> String {
-        let name = path.utf8.map { ($0 < 16 ? "%0" : "%") + String($0, radix: 16) }.joined()
+        let name = path.utf8.map { "%" + $0.paddedHex() }.joined()
         return "file:\(name)?immutable=1"
     }
 }

@@ -1,3 +1,5 @@
+import Support
+
 /// Percent-encoding of bytes (RFC 3986, section 2.1).
 enum PercentEncoding {
     /// Encodes all but the unreserved characters.
@@ -8,7 +10,7 @@ enum PercentEncoding {
             if character.isASCII, character.isLetter || character.isNumber || "-._~".contains(character) {
                 text.append(character)
             } else {
-                text += (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+                text += "%" + byte.paddedHex(uppercase: true)
             }
         }
         return text

@@ -1,4 +1,5 @@
 import Dunlin
+import Support
 
 /// Formats a bridge in the syntax of the settings file.
 enum BridgeYAML {
@@ -47,8 +48,7 @@ enum BridgeYAML {
             if (0x20...0x7e).contains(scalar.value) || scalar.properties.isAlphabetic {
                 quoted.unicodeScalars.append(scalar)
             } else {
-                let digits: String = String(scalar.value, radix: 16)
-                quoted += "\\U\(String(repeating: "0", count: 8 - digits.count))\(digits)"
+                quoted += "\\U" + scalar.value.paddedHex()
             }
         }
         return quoted + "\""

@@ -204,7 +204,7 @@ struct ReplicaGenerations: Sendable {
                 name.unicodeScalars.append(Unicode.Scalar(byte))
             case UInt8(ascii: ".") where !name.isEmpty: name += "."
             // Escape upper case too, because some file systems are case-insensitive.
-            default: name += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
+            default: name += "%" + byte.paddedHex()
             }
         }
         guard name.utf8.count > Self.fileNameMax else { return name }
