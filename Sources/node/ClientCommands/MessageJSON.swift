@@ -1,8 +1,13 @@
 import NIOCore
 import Protocol
+import Support
 
 /// A message as JSON, with the names that mosquitto gives its parts: `%j` and `%J` of `-F`.
 struct MessageJSON {
+    private static let shortEscapes: [Unicode.Scalar: String] = [
+        "\n": "\\n", "\r": "\\r", "\t": "\\t", "\u{8}": "\\b", "\u{c}": "\\f",
+    ]
+
     /// Whether the payload is itself JSON, and is embedded instead of quoted.
     var isPayloadJSON: Bool
     /// Whether the output is indented over several lines.
@@ -65,23 +70,7 @@ struct MessageJSON {
     }
 
     private static func quoted(_ text: String) -> String {
-        var quoted = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": quoted += "\\\""
-            case "\\": quoted += "\\\\"
-            case "\n": quoted += "\\n"
-            case "\r": quoted += "\\r"
-            case "\t": quoted += "\\t"
-            case "\u{8}": quoted += "\\b"
-            case "\u{c}": quoted += "\\f"
-            case "\0"..<" ":
-                let digits = String(scalar.value, radix: 16)
-                quoted += "\\u" + String(repeating: "0", count: 4 - digits.utf8.count) + digits
-            default: quoted.unicodeScalars.append(scalar)
-            }
-        }
-        return quoted + "\""
+        text.quotedJSON(shortEscapes: self.shortEscapes)
     }
 
     /// Valid JSON without the blanks between its parts.

@@ -1,4 +1,3 @@
-import DunlinControl
 import Logging
 import Support
 
@@ -45,15 +44,6 @@ struct JSONLogHandler: LogHandler {
 
     /// Returns a JSON string literal that contains no line breaks or terminal control characters.
     private static func quoted(_ text: String) -> String {
-        var content: String = ""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": content += "\\\""
-            case "\\": content += "\\\\"
-            case "\n": content += "\\n"
-            default: content.unicodeScalars.append(scalar)
-            }
-        }
-        return "\"\(content.escapedJSON)\""
+        text.quotedJSON(shortEscapes: ["\n": "\\n"]).escapedJSON
     }
 }

@@ -1,4 +1,5 @@
 import Protocol
+import Support
 
 /// The topic and JSON payload of one event under `$SYS/clients`.
 struct ClientEventMessage {
@@ -25,13 +26,7 @@ struct ClientEventMessage {
     }
 
     mutating func add(_ name: String, text: String?) {
-        guard let text else { return self.add(name, json: "null") }
-        var json: String = "\""
-        for scalar in text.unicodeScalars {
-            if scalar == "\"" || scalar == "\\" { json += "\\" }
-            if scalar.value < 0x20 { json += "\\u00" + Self.hex(scalar) } else { json.unicodeScalars.append(scalar) }
-        }
-        self.add(name, json: json + "\"")
+        self.add(name, json: text?.quotedJSON(uppercase: true) ?? "null")
     }
 
     mutating func add(_ ending: ConnectionEnding) {
@@ -57,7 +52,7 @@ struct ClientEventMessage {
                 level.unicodeScalars.append(scalar)
                 continue
             }
-            for byte in scalar.utf8 { level += "%" + Self.hex(Unicode.Scalar(byte)) }
+            for byte in scalar.utf8 { level += "%" + byte.paddedHex(uppercase: true) }
         }
         return level
     }
@@ -68,9 +63,5 @@ struct ClientEventMessage {
         case "/", "+", "#", "%", "\u{0}"..."\u{1F}", "\u{7F}"..."\u{9F}": true
         default: (0xFDD0...0xFDEF).contains(scalar.value) || scalar.value & 0xFFFE == 0xFFFE
         }
-    }
-
-    private static func hex(_ scalar: Unicode.Scalar) -> String {
-        (scalar.value < 0x10 ? "0" : "") + String(scalar.value, radix: 16, uppercase: true)
     }
 }

@@ -1,5 +1,6 @@
 import LocalBroker
 import NIOCore
+import Support
 
 /// The protocol that an authentication service expects. It is never guessed, because some services deny with status 200.
 package enum HTTPAuthFormat: String, CaseIterable, Sendable {
@@ -61,15 +62,6 @@ package enum HTTPAuthFormat: String, CaseIterable, Sendable {
     private static func object(_ members: [String]) -> String { "{\(members.joined(separator: ","))}" }
 
     private static func member(_ name: String, _ value: String?) -> String {
-        var text: String = "\"\(name)\":\""
-        for scalar in (value ?? "").unicodeScalars {
-            if scalar.value < 0x20 {
-                text += (scalar.value < 0x10 ? "\\u000" : "\\u00") + String(scalar.value, radix: 16)
-                continue
-            }
-            if scalar == "\"" || scalar == "\\" { text += "\\" }
-            text.unicodeScalars.append(scalar)
-        }
-        return text + "\""
+        "\"\(name)\":" + (value ?? "").quotedJSON()
     }
 }

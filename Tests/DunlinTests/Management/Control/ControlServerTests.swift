@@ -3,6 +3,7 @@ import Foundation
 import NIOCore
 import NIOEmbedded
 import NIOPosix
+import Support
 import TestSupport
 import Testing
 

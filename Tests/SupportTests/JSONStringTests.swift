@@ -1,0 +1,13 @@
+import Support
+import Testing
+
+@Suite("JSON strings")
+struct JSONStringTests {
+    @Test("quotes, backslashes and control characters are escaped in the chosen spelling")
+    func quoted() {
+        let text = "\"\\\n\u{1B}/é"
+        #expect(text.quotedJSON() == #""\"\\\u000a\u001b/é""#)
+        #expect(text.quotedJSON(uppercase: true) == #""\"\\\u000A\u001B/é""#)
+        #expect(text.quotedJSON(shortEscapes: ["\n": "\\n"]) == #""\"\\\n\u001b/é""#)
+    }
+}
