@@ -101,7 +101,7 @@ extension ClusterNode {
             if status.gossip == nil, request.standalone == true {
                 let alerts: [Alert] = try await monitor.respond(AlertsRequest(), on: status, check: nil).items
                 var response = CheckRequest.Response(standalone: try await status.respond(), alerts: alerts)
-                response.warnings = try await MediumRequest.warnings(of: status)
+                response.warnings = await MediumRequest.warnings(of: status)
                 return response
             }
             guard status.gossip != nil else { throw ControlFailure.isAlone }
@@ -110,8 +110,8 @@ extension ClusterNode {
             async let differences: [String]? = node?.differingSettings()
             async let warnings = MediumRequest.warnings(of: status)
             var response: CheckRequest.Response = try await check()
-            response.settings = try await differences
-            response.warnings = try await warnings
+            response.settings = await differences
+            response.warnings = await warnings
             monitor.invalidateCheck()
             response.alerts = try await monitor.respond(AlertsRequest(), on: status) { [response] in response }.items
             return response
@@ -155,16 +155,17 @@ extension ClusterNode {
             response.add(absent.differences)
             response.add(await bridges.differences)
             response.add(await directories)
-            response.add(try await files)
+            response.add(await files)
             return response
         }
     }
 
     /// The settings that differ between nodes; nil if there are none.
-    private func differingSettings() async throws -> [String]? {
+    private func differingSettings() async -> [String]? {
         guard let cluster: ClusterService = self.cluster else { return nil }
         let own = SettingsRequest.Response(node: self.name, settings: self.state.withLock(\.settings))
-        let differences: [String] = try await SettingsComparison.differences(from: own, in: cluster)
+        let keys = self.state.withLock(\.comparedSettings)
+        let differences: [String] = await SettingsComparison.differences(from: own, keys: keys, in: cluster)
         return differences.isEmpty ? nil : differences
     }
 
@@ -191,8 +192,13 @@ extension ClusterNode {
     }
 
     /// Records the settings with which the node was started, for responses to `SettingsRequest`.
-    package func show(_ settings: [SettingsRequest.Item]) {
-        self.state.withLock { $0.settings = settings }
+    ///
+    /// - Parameter keys: the settings that should be the same on all nodes.
+    package func show(_ settings: [SettingsRequest.Item], comparing keys: [String]) {
+        self.state.withLock {
+            $0.settings = settings
+            $0.comparedSettings = keys
+        }
         self.servePeerRequests()
     }
 

@@ -49,6 +49,8 @@ public final class ClusterNode: Service {
         var history: RecentEvents?
         /// Empty if an application created the configuration in code.
         var settings: [SettingsRequest.Item] = []
+        /// The keys of the settings that `node check` compares. An embedded node has no settings, and compares none.
+        var comparedSettings: [String] = []
         /// The node has announced its stop and will soon redirect its clients.
         var isLeaving = false
         /// Handles a request to stop. Nil if only the application can stop the node.

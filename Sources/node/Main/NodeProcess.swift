@@ -64,7 +64,7 @@ struct NodeProcess {
             of: .authenticationService
         )
         node.onStopRequest { [stopping = self.stopping] in stopping.requestStop() }
-        node.show(self.settings.items)
+        node.show(self.settings.items, comparing: self.settings.traits.sameOnAllNodes)
         if let console {
             node.keep(RecentEvents(lines: self.log.recent))
             console.attach(node)

@@ -14,6 +14,7 @@ from support import documentation
 from support.ports import unused_port
 from support.command_line import NO_PORTS, run, settings
 from support.dunlin import BINARY, DISCONNECT, ENVIRONMENT, PATIENCE, ROOT, Client, RawSession, unique, until
+from support.reloading import reloadable_keys
 
 USE_ANOTHER_SERVER = 0x9C
 
@@ -91,8 +92,7 @@ def test_every_command_is_documented():
 
 
 def test_the_reference_lists_the_reloadable_settings():
-    source = (ROOT / "Sources/node/Main/Reload/SettingsChange.swift").read_text()
-    keys = set(re.findall(r'"([a-z0-9-]+)"', re.search(r"reloadableKeys: Set<String> = \[(.*?)\]", source, re.DOTALL)[1]))
+    keys = reloadable_keys()
     assert keys <= set(settings(run("config")))
     listed = documentation.names(documentation.section("reference/configuration.md", "Reloading"), "reloadable settings")
     assert listed == keys | {"listeners", "bridges", "uplink-*"}

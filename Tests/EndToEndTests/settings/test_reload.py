@@ -8,8 +8,8 @@ import pytest
 from support.bridges import send_numbers
 from support.control_socket import query
 from support.dunlin import Client, until
-from support.members import command
 from support.queue_commands import go_offline, numbers, shown
+from support.reloading import reload
 from support.wire import CONNACK, Raw, connect
 
 
@@ -23,12 +23,6 @@ def file(tmp_path):
 @pytest.fixture
 def node(cluster, file):
     return cluster.node(flags=["--config", str(file)], ports={"gossip": "off", "link": "off"})
-
-
-def reload(node, status=0):
-    done = command("reload", "--json", "--node", node.name, folder=node.control)
-    assert done.returncode == status, done.stdout + done.stderr
-    return json.loads(done.stdout)
 
 
 def connack(node, client_id):

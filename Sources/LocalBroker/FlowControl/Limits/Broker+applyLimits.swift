@@ -1,25 +1,28 @@
 import Synchronization
 
 extension Broker {
-    /// Adopts those limits, rates and queue policies of a configuration that can change while the broker runs.
+    /// The configuration from startup, with the changes of `applyLimits`.
+    package var currentConfiguration: BrokerConfiguration { self.shared.current.withLock { $0 } }
+
+    /// Replaces the current configuration, and updates the state that is derived from it. Code that reads
+    /// `BrokerShared.configuration` still sees the values from startup.
+    ///
+    /// - Parameter new: `currentConfiguration` with other limits, rates or queue policies. Calls must not overlap.
     package func applyLimits(of new: BrokerConfiguration) async {
-        let (old, current): (BrokerConfiguration, BrokerConfiguration) = self.shared.current.withLock { current in
-            let old: BrokerConfiguration = current
-            current.adoptLimits(of: new)
-            return (old, current)
-        }
-        self.shared.admission.apply(current)
-        self.shared.disallowedTopics.isStrict.store(current.hasStrictTopics, ordering: .relaxed)
-        self.shared.retained.setLimits(current.retainedLimits)
-        self.shared.applyMemoryMark(current.memoryMark)
-        if current.flapLimit != old.flapLimit {
-            self.shared.flapping.withLock { $0 = current.flapLimit.map { FlapDetector($0) } }
+        let old = self.currentConfiguration
+        self.shared.current.withLock { $0 = new }
+        self.shared.admission.apply(new)
+        self.shared.disallowedTopics.isStrict.store(new.hasStrictTopics, ordering: .relaxed)
+        self.shared.retained.setLimits(new.retainedLimits)
+        self.shared.applyMemoryMark(new.memoryMark)
+        if new.flapLimit != old.flapLimit {
+            self.shared.flapping.withLock { $0 = new.flapLimit.map { FlapDetector($0) } }
         }
         for context in self.listenerContexts {
             guard let listener = new.listeners.first(where: { $0.name == context.configuration.name }) else { continue }
             context.connectRate.withLock { $0 = listener.connectRate }
         }
-        for shard in self.shards.indices { _ = await self.query(shard) { $0.apply(current) } }
+        for shard in self.shards.indices { _ = await self.query(shard) { $0.apply(new) } }
     }
 }
 
@@ -47,37 +50,5 @@ extension BrokerConfiguration {
     var retainedLimits: RetainedLimits {
         MemoryBudget(markBytes: self.memoryMark.bytes(ofLimit: ProcessMemory.limitBytes()) ?? 0)
             .retainedLimits(count: self.maximumRetainedMessages, bytes: self.maximumRetainedBytes)
-    }
-
-    /// Packet sizes, Receive Maximum and topic aliases do not change, because they have been announced to clients and
-    /// peers.
-    fileprivate mutating func adoptLimits(of new: BrokerConfiguration) {
-        self.connectTimeoutSeconds = new.connectTimeoutSeconds
-        self.maximumConnections = new.maximumConnections
-        self.maximumConnectionsPerAddress = new.maximumConnectionsPerAddress
-        self.flapLimit = new.flapLimit
-        self.clientMessageRate = new.clientMessageRate
-        self.clientByteRate = new.clientByteRate
-        self.maximumKeepAlive = new.maximumKeepAlive
-        self.limitsMQTT3KeepAlive = new.limitsMQTT3KeepAlive
-        self.maximumSessions = new.maximumSessions
-        self.maximumSessionExpiry = new.maximumSessionExpiry
-        self.maximumSubscriptions = new.maximumSubscriptions
-        self.maximumSubscriptionBytes = new.maximumSubscriptionBytes
-        self.maximumTopicLevels = new.maximumTopicLevels
-        self.maximumTopicLength = new.maximumTopicLength
-        self.hasStrictTopics = new.hasStrictTopics
-        self.maximumInflight = new.maximumInflight
-        self.maximumQueuedMessages = new.maximumQueuedMessages
-        self.maximumQueuedBytes = min(new.maximumQueuedBytes, Self.bytesMax)
-        self.hasQueueCountLimit = new.hasQueueCountLimit
-        self.hasQueueByteLimit = new.hasQueueByteLimit
-        self.queueFullPolicy = new.queueFullPolicy
-        self.rejectsWhenQueueFull = new.rejectsWhenQueueFull
-        self.queuesAtMostOnce = new.queuesAtMostOnce
-        self.shareStrategy = new.shareStrategy
-        self.maximumRetainedMessages = new.maximumRetainedMessages
-        self.maximumRetainedBytes = new.maximumRetainedBytes
-        self.memoryMark = new.memoryMark
     }
 }

@@ -1,17 +1,10 @@
 package import Cluster
-import NIOCore
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 
 /// Finds the settings that should be equal on all nodes and are not, for `node check`.
 package enum SettingsComparison {
-    /// If these differ, a client or its messages are treated differently after a failover. Bridges, users and access
-    /// files have their own checks.
-    package static let keys: [String] = [
+    /// The released order of the report. This list does not decide what is compared, and needs no additions: other
+    /// settings are reported after these.
+    package static let reportOrder: [String] = [
         "anonymous", "mqtt-anonymous", "mqtts-anonymous", "ws-anonymous", "wss-anonymous", "allow-public", "scram",
         "check-retain-source", "tls-client-certificates", "tls-user-name", "tls-whole-subject", "tls-min-version",
         "jwt-user-claim", "jwt-audience", "jwt-issuer", "max-session-expiry", "max-keep-alive", "max-qos", "retain",
@@ -25,19 +18,23 @@ package enum SettingsComparison {
     /// Nodes on one host need different ports, so only open and closed ones are told apart.
     private static let ports: [String] = ["mqtt-port", "mqtts-port", "ws-port", "wss-port"]
 
+    /// - Parameter keys: the settings to compare, besides the ports.
     package static func differences(
         from own: SettingsRequest.Response,
+        keys: [String],
         in cluster: ClusterService
-    ) async throws -> [String] {
-        let request = ControlMessage.Request(command: SettingsRequest.command, body: SettingsRequest())
-        let peers: [PeerResponse] = await cluster.query(ByteBuffer(bytes: try ControlMessage.encode(request)))
-        return peers.sorted { $0.name < $1.name }.flatMap { (peer: PeerResponse) -> [String] in
-            peer.body(SettingsRequest.Response.self).map { Self.compare(own, $0) } ?? []
-        }
+    ) async -> [String] {
+        await cluster.send(SettingsRequest()).compactMap(\.body).flatMap { Self.compare(own, $0, keys: keys) }
     }
 
-    static func compare(_ own: SettingsRequest.Response, _ other: SettingsRequest.Response) -> [String] {
-        (Self.ports + Self.keys).compactMap { (key: String) -> String? in
+    package static func compare(
+        _ own: SettingsRequest.Response,
+        _ other: SettingsRequest.Response,
+        keys: [String]
+    ) -> [String] {
+        let ordered: [String] =
+            Self.reportOrder.filter { keys.contains($0) } + keys.filter { !Self.reportOrder.contains($0) }
+        return (Self.ports + ordered).compactMap { (key: String) -> String? in
             // Defaults can depend on the release and the hardware.
             guard let first: SettingsRequest.Item = own.settings.first(where: { $0.setting == key }),
                 let second: SettingsRequest.Item = other.settings.first(where: { $0.setting == key }),
@@ -47,13 +44,5 @@ package enum SettingsComparison {
             return
                 "\(key) is \(first.value ?? "not set") on \(own.node) and \(second.value ?? "not set") on \(other.node)"
         }
-    }
-}
-
-extension PeerResponse {
-    /// Nil if the peer did not respond, or its response is unreadable.
-    func body<Body: Codable & Sendable>(_ type: Body.Type) -> Body? {
-        guard case .response(let line) = self.outcome else { return nil }
-        return try? JSONDecoder().decode(ControlMessage.Response<Body>.self, from: Data(line.readableBytesView)).body
     }
 }

@@ -20,6 +20,7 @@ actor NodeReloader {
     private let logger: Logger
     /// Nil without a settings file, as flags and variables cannot change.
     private let path: String?
+    private let startupEntries: [String: SettingEntry]
     private var items: [SettingsRequest.Item]
     private var secrets: [String: String]
     private var bridges: [String]
@@ -31,6 +32,7 @@ actor NodeReloader {
         self.log = log
         self.logger = logger
         self.path = settings.options.config?.path
+        self.startupEntries = settings.entries
         self.items = settings.items
         self.bridges = settings.bridges.configurations.map(\.name)
         self.secrets = SecretSettings.values(in: settings.options)
@@ -89,16 +91,17 @@ actor NodeReloader {
     }
 
     private func apply(_ settings: Settings, from path: String, _ response: inout ReloadRequest.Response) async throws {
+        let configuration = try settings.reloading(self.node.broker.currentConfiguration, startup: self.startupEntries)
         // Update the bridges first, because this can still reject the settings.
         try await self.node.updateBridges(settings.bridges.configurations)
-        await self.node.broker.applyLimits(of: settings.options.brokerConfiguration)
+        await self.node.broker.applyLimits(of: configuration)
         let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)
         (self.items, self.secrets) = (change.items, change.secrets)
         (response.applied, response.restart) = (change.appliedKeys, change.ignoredKeys)
         let previous: [String] = exchange(&self.bridges, with: settings.bridges.configurations.map(\.name))
         let removed: [String] = previous.filter { !self.bridges.contains($0) }
         if !removed.isEmpty { response.removed = removed }
-        self.node.show(change.items)
+        self.node.show(change.items, comparing: settings.traits.sameOnAllNodes)
         let output: OutputOptions = settings.options.output
         self.logFile = output.logFile.map { LogFile(path: $0.path) }
         do {

@@ -5,7 +5,12 @@ import DunlinClientCommands
 import DunlinHTTPAccess
 
 /// The authentication and authorization settings.
-struct AccessOptions: ParsableArguments {
+struct AccessOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(
+        CodingKeys.self,
+        sameOnAllNodes: [.checkRetainSource, .scram, .jwtUserClaim, .jwtAudience, .jwtIssuer, .anonymous, .allowPublic]
+    )
+
     @Flag(inversion: .prefixedNo, help: "Enable the cluster's users and roles; see the user and role commands.")
     var users: Bool = false
 

@@ -3,7 +3,12 @@ import Dunlin
 import DunlinClientCommands
 
 /// Which clients are accepted, and how they are identified. A listener in the settings file can override these.
-struct ClientOptions: ParsableArguments {
+struct ClientOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(
+        CodingKeys.self,
+        sameOnAllNodes: [.maxQos, .protocolVersion, .emptyClientId, .userNameAsClientId]
+    )
+
     private static let standard = BrokerConfiguration.Listener(host: "", port: 0)
 
     @Option(help: ArgumentHelp("Highest QoS level that clients may use.", valueName: "qos"))

@@ -3,7 +3,21 @@ import Dunlin
 import DunlinAdminCommands
 
 /// Limits of clients and of the node.
-struct LimitOptions: ParsableArguments {
+struct LimitOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(
+        CodingKeys.self,
+        reloadable: [
+            .connectTimeout, .maxInflight, .maxQueuedMessages, .maxQueuedBytes, .maxSubscriptions,
+            .maxSubscriptionBytes, .maxTopicLevels, .maxRetainedMessages, .maxRetainedBytes, .maxConnections,
+            .maxConnectionsPerAddress, .connectRate, .flapConnects, .flapWithin, .flapHoldOff, .clientMessageRate,
+            .clientByteRate, .queueFull, .queueQos0, .maxTopicLength, .maxSessions, .memoryMark,
+        ],
+        sameOnAllNodes: [
+            .maxPacketSize, .maxQueuedMessages, .maxQueuedBytes, .maxSubscriptions, .maxTopicLevels,
+            .maxRetainedMessages, .maxRetainedBytes, .queueFull, .maxTopicLength, .maxSessions,
+        ]
+    )
+
     @Option(
         help: .number(
             "Time allowed for a new connection to send a complete CONNECT packet.",
@@ -14,6 +28,7 @@ struct LimitOptions: ParsableArguments {
     )
     var connectTimeout = BrokerConfiguration.standard.connectTimeoutSeconds
 
+    // The packet sizes are not reloadable, because they have been announced to clients and peers.
     @Option(
         help: .number("Maximum size of an MQTT packet from a client.", "bytes", default: \.maximumPacketSize),
         transform: Number.bytes(256...268_435_455)
@@ -213,12 +228,13 @@ struct LimitOptions: ParsableArguments {
         configuration.maximumPacketSize = self.maxPacketSize
         configuration.maximumInflight = self.maxInflight
         let standard: BrokerConfiguration = .standard
-        if self.givenKeys.contains("max-queued-messages") || self.maxQueuedMessages != standard.maximumQueuedMessages {
-            configuration.maximumQueuedMessages = self.maxQueuedMessages
-        }
-        if self.givenKeys.contains("max-queued-bytes") || self.maxQueuedBytes != standard.maximumQueuedBytes {
-            configuration.maximumQueuedBytes = self.maxQueuedBytes
-        }
+        // Assigning a queue limit marks it as explicit, so the marks are set afterwards.
+        configuration.maximumQueuedMessages = self.maxQueuedMessages
+        configuration.maximumQueuedBytes = self.maxQueuedBytes
+        configuration.hasQueueCountLimit =
+            self.givenKeys.contains("max-queued-messages") || self.maxQueuedMessages != standard.maximumQueuedMessages
+        configuration.hasQueueByteLimit =
+            self.givenKeys.contains("max-queued-bytes") || self.maxQueuedBytes != standard.maximumQueuedBytes
         configuration.maximumSubscriptions = self.maxSubscriptions
         configuration.maximumSubscriptionBytes = self.maxSubscriptionBytes
         configuration.maximumConnectSize = self.maxConnectSize

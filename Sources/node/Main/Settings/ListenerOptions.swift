@@ -21,7 +21,9 @@ struct ListenerSettings {
 }
 
 /// MQTT over TCP.
-struct MQTTListenerOptions: ParsableArguments {
+struct MQTTListenerOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.mqttAnonymous])
+
     @Option(help: ArgumentHelp("Port for MQTT over TCP; 0 picks a free port, off disables it.", valueName: "port"))
     var mqttPort = Port.number(1883)
 
@@ -56,7 +58,9 @@ struct MQTTListenerOptions: ParsableArguments {
 }
 
 /// MQTT over TLS.
-struct MQTTSListenerOptions: ParsableArguments {
+struct MQTTSListenerOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.mqttsAnonymous])
+
     @Option(
         help: ArgumentHelp("Port for MQTT over TLS. (default: 8883 with --tls-cert, otherwise off)", valueName: "port")
     )
@@ -93,7 +97,9 @@ struct MQTTSListenerOptions: ParsableArguments {
 }
 
 /// MQTT over WebSocket.
-struct WSListenerOptions: ParsableArguments {
+struct WSListenerOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.wsAnonymous])
+
     @Option(
         help: ArgumentHelp("Port for MQTT over WebSocket; 0 picks a free port, off disables it.", valueName: "port")
     )
@@ -141,7 +147,9 @@ struct WSListenerOptions: ParsableArguments {
 }
 
 /// MQTT over WebSocket over TLS.
-struct WSSListenerOptions: ParsableArguments {
+struct WSSListenerOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.wssAnonymous])
+
     @Option(
         help: ArgumentHelp(
             "Port for MQTT over secure WebSocket. (default: 8084 with --tls-cert, otherwise off)",

@@ -99,7 +99,9 @@ struct NodeOptions: ParsableArguments {
 }
 
 /// The node's addresses.
-struct AddressOptions: ParsableArguments {
+struct AddressOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.virtualAddress])
+
     @Option(help: ArgumentHelp("Address to listen on. (default: all addresses)", valueName: "addr"))
     var bind: BindAddress?
 
@@ -134,7 +136,9 @@ struct AddressOptions: ParsableArguments {
 }
 
 /// Which nodes form one cluster.
-struct ClusterOptions: ParsableArguments {
+struct ClusterOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.gossipProfile])
+
     @Option(
         help: ArgumentHelp(
             "Cluster node to join. Repeatable; use the same list on every node.",
@@ -261,7 +265,9 @@ struct ClusterOptions: ParsableArguments {
 }
 
 /// The settings for logs, `$SYS` topics and client events.
-struct OutputOptions: ParsableArguments {
+struct OutputOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, reloadable: [.logLevel, .logFormat, .logFile])
+
     @Option(help: ArgumentHelp("Minimum severity to log.", valueName: "level"))
     var logLevel = LogLevel.info
 

@@ -3,7 +3,16 @@ import Dunlin
 import DunlinAdminCommands
 
 /// Choices that MQTT leaves to the broker.
-struct ProtocolOptions: ParsableArguments {
+struct ProtocolOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(
+        CodingKeys.self,
+        reloadable: [.maxSessionExpiry, .maxKeepAlive, .maxKeepAliveMqtt3, .strictTopics, .shareStrategy],
+        sameOnAllNodes: [
+            .maxSessionExpiry, .maxKeepAlive, .retain, .sparkplugAware, .strictTopics, .topicAliasMaximum,
+            .shareStrategy,
+        ]
+    )
+
     @Option(
         help: ArgumentHelp(
             "Maximum time to keep an offline client's session, or unlimited.",
@@ -33,6 +42,7 @@ struct ProtocolOptions: ParsableArguments {
     @Flag(inversion: .prefixedNo, help: "Refuse messages and wills whose topic has a control character.")
     var strictTopics: Bool = false
 
+    // Receive Maximum and the topic aliases are not reloadable, because they have been announced to clients.
     @Option(
         help: .number(
             "Maximum QoS 1 and 2 messages in flight from each client.",

@@ -5,7 +5,12 @@ import DunlinClientCommands
 import LocalBroker
 
 /// The settings for replicating a node's sessions to other nodes.
-struct ReplicaOptions: ParsableArguments {
+struct ReplicaOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(
+        CodingKeys.self,
+        sameOnAllNodes: [.replicas, .withoutReplica, .failoverWillDelay, .failoverReplay, .failoverReplayTime]
+    )
+
     @Option(
         help: ArgumentHelp(
             "Number of nodes that replicate this node's sessions, 0 to 3. (default: 1 with --data, otherwise 0)",

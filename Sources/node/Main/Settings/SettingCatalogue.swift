@@ -27,14 +27,18 @@ struct SettingCatalogue {
 
     /// In the order of declaration.
     let settings: [Setting]
+    /// The traits of all option groups together.
+    let traits: SettingTraits
     private let indices: [String: Int]
 
     /// - Parameter options: parsed options. Their values become `Setting.text`.
     init(_ options: some ParsableArguments) {
         var settings: [Setting] = []
-        Self.collect(options, into: &settings)
+        var traits = SettingTraits()
+        Self.collect(options, into: &settings, &traits)
         for index in settings.indices { settings[index].parser = type(of: options) }
         self.settings = settings
+        self.traits = traits
         self.indices = Dictionary(uniqueKeysWithValues: settings.enumerated().map { ($1.key, $0) })
     }
 
@@ -45,10 +49,11 @@ struct SettingCatalogue {
         self.settings.flatMap { entries[$0.key]?.arguments($0.kind) ?? [] }
     }
 
-    private static func collect(_ arguments: Any, into settings: inout [Setting]) {
+    private static func collect(_ arguments: Any, into settings: inout [Setting], _ traits: inout SettingTraits) {
+        if let group = arguments as? any OptionsWithTraits { traits.add(type(of: group).traits) }
         for child in Mirror(reflecting: arguments).children {
             if let group = child.value as? any SettingGroup {
-                Self.collect(group.settings, into: &settings)
+                Self.collect(group.settings, into: &settings, &traits)
             } else if let setting = child.value as? any SettingWrapper, let label = child.label {
                 let value = setting.setting
                 settings.append(
@@ -64,7 +69,7 @@ struct SettingCatalogue {
     }
 
     /// The argument parser's name for the flag: `_mqttPort` is `mqtt-port`.
-    private static func key(_ label: String) -> String {
+    static func key(_ label: String) -> String {
         label.drop { $0 == "_" }.reduce(into: "") { key, character in
             key += character.isUppercase ? "-" + character.lowercased() : String(character)
         }

@@ -14,8 +14,8 @@ struct Settings {
     private(set) var problems: [String]
     /// Warnings about values in the file that `PresetVariables` override.
     private(set) var overrideWarnings: [String] = []
-    /// The source of each value that is not a default, by key.
-    private(set) var sources: [String: SettingEntry.Source] = [:]
+    /// The settings that do not have their defaults, by key.
+    private(set) var entries: [String: SettingEntry] = [:]
     private(set) var bridges: BridgeList = BridgeList()
     private var listenerItems: [SettingsRequest.Item] = []
 
@@ -46,7 +46,7 @@ struct Settings {
         self.problems = file.problems + variables.problems
         var winners: [String: SettingEntry] = [:]
         for entry in file.entries + variables.entries + commandLine.entries { winners[entry.key] = entry }
-        self.sources = winners.mapValues(\.source)
+        self.entries = winners
         self.overrideWarnings = PresetVariables.warnings(file: file.entries, effective: winners)
         var merged = catalogue.arguments(of: winners)
         let list = try file.listeners.map { try ListenerList($0, node: winners) }
@@ -57,13 +57,18 @@ struct Settings {
         }
         self.options = try NodeOptions.parse(merged)
         self.options.listed = list?.listeners ?? []
-        self.options.limits.givenKeys = Array(self.sources.keys)
+        self.options.limits.givenKeys = Array(winners.keys)
         self.listenerItems = list?.rows ?? []
         self.problems += list?.problems ?? []
-        self.problems += self.options.conflicts(given: Set(self.sources.keys))
-        self.bridges = BridgeList(file.bridges, uplink: self.options.uplink, sources: self.sources)
+        self.problems += self.options.conflicts(given: Set(winners.keys))
+        self.bridges = BridgeList(file.bridges, uplink: self.options.uplink, sources: winners.mapValues(\.source))
         self.problems += self.bridges.problems
     }
+
+    /// The source of each value that is not a default, by key.
+    var sources: [String: SettingEntry.Source] { self.entries.mapValues(\.source) }
+
+    var traits: SettingTraits { SettingCatalogue(self.options).traits }
 
     /// Whether a `listeners` list leaves clients nothing to connect to. `mqtt-port: off` declares that to be intended.
     var lacksListeners: Bool { self.options.enabledListeners.isEmpty && self.sources["mqtt-port"] == nil }
@@ -75,7 +80,7 @@ struct Settings {
             SettingsRequest.Item(
                 setting: setting.key,
                 value: setting.text ?? effectiveDefaults[setting.key],
-                from: self.sources[setting.key]?.description
+                from: self.entries[setting.key]?.source.description
             )
         } + self.listenerItems + self.bridges.rows
     }

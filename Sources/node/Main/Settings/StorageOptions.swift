@@ -4,7 +4,9 @@ import DunlinAdminCommands
 import DunlinClientCommands
 
 /// The settings for persistent storage.
-struct StorageOptions: ParsableArguments {
+struct StorageOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.sync, .writeDelay])
+
     @Option(
         help: ArgumentHelp(
             "Directory for persistent sessions and retained messages; created if missing. (default: memory only)",

@@ -4,7 +4,12 @@ import DunlinAdminCommands
 import DunlinClientCommands
 
 /// The certificates for all listeners with TLS.
-struct TLSOptions: ParsableArguments {
+struct TLSOptions: OptionsWithTraits {
+    static let traits: SettingTraits = SettingTraits(
+        CodingKeys.self,
+        sameOnAllNodes: [.tlsClientCertificates, .tlsUserName, .tlsWholeSubject, .tlsMinVersion, .tlsRecordSize]
+    )
+
     @Option(help: ArgumentHelp("Server certificate chain (PEM). Enables TLS.", valueName: "file"))
     var tlsCert: FilePath?
 

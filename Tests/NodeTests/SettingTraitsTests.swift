@@ -1,0 +1,69 @@
+import Dunlin
+import DunlinControl
+import Testing
+
+@testable import node
+
+@Suite("Reloadable and compared settings")
+struct SettingTraitsTests {
+    private static func settings(_ yaml: String) throws -> Settings {
+        let settings = try Settings(arguments: ["--config", "dunlin.yaml"], environment: [:], readFile: { _ in yaml })
+        try #require(settings.problems.isEmpty)
+        return settings
+    }
+
+    private static func reload(from old: String, to new: String) throws -> BrokerConfiguration {
+        let startup = try Self.settings(old)
+        return try Self.settings(new).reloading(startup.options.brokerConfiguration, startup: startup.entries)
+    }
+
+    @Test("traits name only existing settings, and include every setting in the order of the report")
+    func keys() throws {
+        let catalogue = try SettingCatalogue.standard.get()
+        let declared = catalogue.traits.reloadable + catalogue.traits.sameOnAllNodes
+        #expect(declared.filter { catalogue[$0] == nil }.isEmpty)
+        #expect(Set(SettingsComparison.reportOrder).subtracting(catalogue.traits.sameOnAllNodes).isEmpty)
+    }
+
+    @Test("a reload leaves added, changed and removed settings alone unless they are reloadable")
+    func restartOnly() throws {
+        let reloaded = try Self.reload(
+            from: "max-packet-size: 1024\nretain: false\nmax-sessions: 5\n",
+            to: "max-packet-size: 2048\nreceive-maximum: 7\nmax-sessions: 6\n"
+        )
+        #expect(reloaded.maximumSessions == 6)
+        #expect(reloaded.maximumPacketSize == 1024)
+        #expect(!reloaded.allowsRetained)
+        #expect(reloaded.receiveMaximum == BrokerConfiguration.standard.receiveMaximum)
+    }
+
+    @Test("a queue limit is explicit after a reload only if the edited file has it")
+    func queueLimits() throws {
+        let reloaded = try Self.reload(from: "max-queued-messages: 5\n", to: "max-queued-bytes: 64M\n")
+        #expect(reloaded.maximumQueuedMessages == BrokerConfiguration.standard.maximumQueuedMessages)
+        #expect(!reloaded.hasQueueCountLimit)
+        #expect(reloaded.hasQueueByteLimit)
+    }
+
+    @Test("a reload changes the connection rate of a listed listener, but not its port")
+    func listenerRate() throws {
+        let reloaded = try Self.reload(
+            from: "listeners:\n  - port: 1884\n",
+            to: "listeners:\n  - port: 1885\n    connect-rate: 3\n"
+        )
+        #expect(reloaded.listeners.first?.port == 1884)
+        #expect(reloaded.listeners.first?.connectRate?.perSecond == 3)
+    }
+
+    @Test("only the given settings are compared, and those without a released position are reported last")
+    func comparison() throws {
+        let own = SettingsRequest.Response(node: "a", settings: try Self.settings("max-sessions: 5\n").items)
+        let yaml = "max-sessions: 6\nmax-inflight: 7\nretain: false\nlog-level: debug\n"
+        let other = SettingsRequest.Response(node: "b", settings: try Self.settings(yaml).items)
+        let expected = [
+            "retain is true on a and false on b", "max-sessions is 5 on a and 6 on b",
+            "max-inflight is 1000 on a and 7 on b",
+        ]
+        #expect(SettingsComparison.compare(own, other, keys: ["max-inflight", "max-sessions", "retain"]) == expected)
+    }
+}
