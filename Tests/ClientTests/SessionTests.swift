@@ -115,6 +115,49 @@ struct SessionTests {
         }
     }
 
+    @Test(
+        "an expired QoS 2 retransmission fails, and is released if the server has the session",
+        arguments: [false, true]
+    )
+    func expiredRetransmission(hasSession: Bool) throws {
+        let negotiated = NegotiatedSettings(
+            ConnAck(sessionPresent: hasSession, reason: .success),
+            version: .v5,
+            keepAlive: 0,
+            maximumInflight: 4
+        )
+        let outcomes = Outcomes()
+        let deadline = NIODeadline.uptimeNanoseconds(1_000)
+        var client = ClientSession(filtersPerPacket: 100)
+        var queue = ClientQueue()
+        var server = ServerModel(sends: [])
+        queue.append(OutgoingMessage(Message("a", "x", qos: .exactlyOnce), deadline: deadline, receipt: outcomes))
+        client.onConnected(negotiated, hasSession: false)
+        client.sendWaiting(from: &queue, .uptimeNanoseconds(0))
+        try server.read(client.output)
+        #expect(!server.isDone)
+
+        // The PUBREC is lost with the connection.
+        client.onDisconnected()
+        server.onDisconnected()
+        if !hasSession { server = ServerModel(sends: []) }
+        client.onConnected(negotiated, hasSession: hasSession)
+        client.sendWaiting(from: &queue, deadline)
+        #expect(client.inFlight.count == (hasSession ? 1 : 0))
+        try server.read(client.output)
+        let responses = server.output
+        _ = try client.read(responses.readableBytesSpan, from: 0, maximumPacketSize: .max, &queue)
+        #expect(server.isDone)
+        #expect(client.inFlight.isEmpty)
+        #expect(outcomes.delivered == 0)
+        #expect(outcomes.others.count == 1)
+        guard case .failed(let error)? = outcomes.others.first else {
+            Issue.record("the message did not fail")
+            return
+        }
+        #expect(error.code == .expired)
+    }
+
     @Test("topics that differ only in Unicode normalization get separate aliases")
     func aliases() {
         var aliases = TopicAliases(maximum: 2)

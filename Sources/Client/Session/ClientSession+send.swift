@@ -48,13 +48,19 @@ extension ClientSession {
             return
         }
         let qos = min(entry.message.message.qos, negotiated.maximumQoS)
+        guard let error = self.encode(entry.message, qos, entry.packetID, isRepeated: true, negotiated, now) else {
+            // Record the send again, because a server that lost its session has forgotten its PUBREC.
+            return queue.willSend(entry.message, packetID: entry.packetID)
+        }
         // The server may already have the message, so a failure here does not mean that it was not delivered.
-        if let error = self.encode(entry.message, qos, entry.packetID, isRepeated: true, negotiated, now) {
+        if qos == .exactlyOnce, entry.isInSession {
+            // Until PUBREL, such a server would discard any later message with this identifier as a duplicate.
+            self.inFlight.abandon(entry.packetID)?.settle(.failed(error))
+            queue.released(packetID: entry.packetID)
+            ShortPackets.write(.pubRel, packetID: entry.packetID, version: negotiated.version, into: &self.output)
+        } else {
             self.inFlight.settle(entry.packetID)?.settle(.failed(error))
             queue.settled(packetID: entry.packetID)
-        } else {
-            // Record the send again, because a server that lost its session has forgotten its PUBREC.
-            queue.willSend(entry.message, packetID: entry.packetID)
         }
     }
 

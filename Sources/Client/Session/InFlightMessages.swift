@@ -5,12 +5,14 @@ struct InFlightMessages {
     struct Entry {
         let packetID: UInt16
         var message: OutgoingMessage
-        /// The server has sent PUBREC, and the client has responded with PUBREL.
+        /// The client has sent PUBREL, in response to PUBREC or because it cannot send the message again.
         var isReleased = false
         /// Whether it was sent on the present connection.
         var isSent = true
         /// The exchange is complete. The entry stays until all earlier ones are complete too.
         var isSettled = false
+        /// Whether it was sent in the session that the server has now.
+        var isInSession: Bool = true
     }
 
     private var entries = ShrinkingDeque<Entry>()
@@ -72,6 +74,15 @@ struct InFlightMessages {
         self.entries[offset].isReleased = true
     }
 
+    /// Gives up a message, but keeps its identifier in flight until the server responds to PUBREL.
+    ///
+    /// - Returns: the receipt to notify.
+    mutating func abandon(_ packetID: UInt16) -> (any DeliveryReceipt)? {
+        guard let offset = self.offset(of: packetID) else { return nil }
+        self.entries[offset].isReleased = true
+        return self.entries[offset].message.receipt.take()
+    }
+
     /// - Returns: the receipt to notify.
     mutating func settle(_ packetID: UInt16) -> (any DeliveryReceipt)? {
         guard let offset = self.offset(of: packetID) else { return nil }
@@ -107,18 +118,23 @@ struct InFlightMessages {
 
     /// The server has lost the session, so released messages must be published again.
     mutating func onSessionLost() {
-        for offset in 0..<self.entries.count { self.entries[offset].isReleased = false }
+        for offset in 0..<self.entries.count {
+            self.entries[offset].isReleased = false
+            self.entries[offset].isInSession = false
+        }
     }
 
-    /// The next one to be sent again.
+    /// The next one to be sent again, as it was before this call.
     mutating func nextRepeated() -> Entry? {
         while self.nextToRepeat < self.entries.count {
             let offset = self.nextToRepeat
             self.nextToRepeat += 1
-            if self.entries[offset].isSettled { continue }
+            let entry = self.entries[offset]
+            if entry.isSettled { continue }
             self.entries[offset].isSent = true
+            self.entries[offset].isInSession = true
             self.sentCount += 1
-            return self.entries[offset]
+            return entry
         }
         return nil
     }
