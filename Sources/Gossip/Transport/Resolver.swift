@@ -83,8 +83,9 @@ enum Resolver {
         let type = SOCK_DGRAM
         #endif
         let family = target.isIPv4 ? AF_INET : AF_INET6
+        guard let address = target.socketAddress else { return nil }
         let descriptor = socket(family, type, 0)
-        guard descriptor >= 0, let address = target.socketAddress else { return nil }
+        guard descriptor >= 0 else { return nil }
         defer { close(descriptor) }
         guard address.withSockAddr({ connect(descriptor, $0, socklen_t($1)) }) == 0 else { return nil }
         var storage = sockaddr_storage()
