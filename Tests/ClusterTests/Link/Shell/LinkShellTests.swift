@@ -279,8 +279,12 @@ struct LinkShellTests {
 
     @Test("a member at a public address is not linked to without a cluster key")
     func publicAddress() async throws {
-        let a = try await RunningNode.start("a")
-        try await a.meet("b", at: try SocketAddress(ipAddress: "8.8.8.8", port: 7_947))
+        let log = LogLines()
+        let a = try await RunningNode.start("a", log: log)
+        // The unspecified address counts as public. If the node connected to it anyway, it would reach only itself.
+        let port = try #require(a.address.port)
+        try await a.meet("b", at: try SocketAddress(ipAddress: "0.0.0.0", port: port))
+        #expect(log.contains("peer has a public address"))
         guard case .unlinked(let reason) = try await a.status().links.first?.state else {
             Issue.record("a link to a public address is tried")
             return
