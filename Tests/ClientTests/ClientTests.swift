@@ -219,16 +219,21 @@ struct ClientTests {
         configuration.reconnect.longestPauseSeconds = 0.02
         configuration.logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         try await MQTTClient.withClient(configuration) { client in
-            for number in 0..<10 { try await client.enqueue(Message("a", "\(number)", qos: .atLeastOnce)) }
+            // The client may connect before a subscriber could, so the messages are retained.
+            for number in 0..<10 {
+                try await client.enqueue(Message("a/\(number)", "\(number)", qos: .atLeastOnce, retain: true))
+            }
             let error = await #expect(throws: MQTTError.self) { try await client.publish(Message("a", "x")) }
             #expect(error?.code == .notConnected)
             try await TestServer.run {
                 $0.listeners[0].host = host
                 $0.listeners[0].port = port
             } _: { server in
-                // The client may connect before a subscriber could, so the last message is retained.
                 try await client.publish(Message("a", "last", qos: .atLeastOnce, retain: true))
                 #expect(await server.broker.retainedMessage("a")?.text == "last")
+                for number in 0..<10 {
+                    #expect(await server.broker.retainedMessage("a/\(number)")?.text == "\(number)")
+                }
             }
         }
     }
