@@ -183,6 +183,7 @@ struct ShardJournal {
         if !promises.isEmpty || !self.groups.isEmpty || self.isUrgent || self.hasUndeferred {
             urgency = max(urgency, self.policy.hasWaitingPublisher ? .immediate : .batched)
         }
+        assert(self.backgroundCount + self.transientCount <= self.entries.count, "an entry is counted at most once")
         if self.backgroundCount + self.transientCount == self.entries.count, urgency == .lazy {
             urgency = self.backgroundCount == 0 ? .transient : .background
         }

@@ -320,6 +320,7 @@ package struct LinkSender: Sendable {
         }
         if batch.content.sequenced > 0 {
             batch.wasSent = true
+            assert(batch.first > self.lastSentSequence, "a connection sends each sequence number once, in order")
             self.lastSentSequence = batch.last
             self.unacknowledged.append(batch)
         } else {
@@ -354,6 +355,10 @@ package struct LinkSender: Sendable {
 
     /// The connection is gone. Unacknowledged batches will be sent again, before all others.
     package mutating func onDisconnected() {
+        assert(
+            self.unacknowledged.last.map { $0.last == self.lastSentSequence } ?? true,
+            "a sent batch is kept until it is acknowledged"
+        )
         if let oldest = self.unacknowledged.first { self.lastSentSequence = oldest.first - 1 }
         self.unsent.prepend(contentsOf: self.unacknowledged)
         self.unacknowledged.removeAll()

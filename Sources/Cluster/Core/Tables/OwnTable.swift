@@ -70,6 +70,7 @@ package struct OwnTable: Sendable {
     package var latestStates: [TableState] { self.states.suffix(CheckReport.statesMax) }
 
     package mutating func apply(_ changes: [TableChange]) {
+        assert(self.states.last?.sequence == self.sequence, "the latest state is the current one")
         // The first changes are all of the broker's existing subscriptions.
         if self.sequence == 0 { self.entries.reserveCapacity(changes.count) }
         for change in changes {
@@ -101,6 +102,7 @@ package struct OwnTable: Sendable {
 
     /// What to send next to a peer that has the table up to `sequence`, about `bytesMax` at a time.
     package func catchUp(after sequence: UInt64, bytesMax: Int) -> CatchUp {
+        assert(UInt64(self.log.count) <= self.sequence, "each change in the log has its own sequence number")
         if sequence == self.sequence { return .upToDate }
         guard sequence < self.sequence, self.sequence - sequence <= UInt64(self.log.count) else { return .snapshot }
         let start = self.log.count - Int(self.sequence - sequence)

@@ -246,6 +246,7 @@ final class OutboxCoordinator {
     }
 
     private func park(_ lane: OutboxLane) {
+        assert(self.isDurable, "a node without a data directory has no lanes")
         lane.rewind(to: 0)
         lane.isParked = true
         lane.isLinked = false

@@ -187,6 +187,7 @@ struct QueueMerge {
     /// Lets a message keep its packet identifier, if that cannot collide. The client then recognizes a message that it has
     /// received, and needs no PUBREL for one that it has not.
     private mutating func carry(_ packetID: UInt16, into own: inout SessionState) -> Bool {
+        assert(packetID != 0, "only an identifier that the client may hold is carried")
         guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.queue.lastPacketID),
             !own.owedReleases.contains(packetID), self.taken?.insert(packetID) == true
         else { return false }

@@ -230,6 +230,7 @@ struct SessionQueue: Sendable {
     ///
     /// `canSend` must be true. If `body` returns false the message has expired, and is finished without being sent.
     mutating func sendNext(_ body: (Entry, UnsafeRawBufferPointer) -> Bool) {
+        assert(self.heldWaitingCount > 0, "only a waiting message in memory can be sent")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight)
         if self.dropped > 0 {
             // Dropped entries stay behind those in flight.
@@ -328,6 +329,7 @@ struct SessionQueue: Sendable {
     ///
     /// `canResend` must be true. If `body` returns false the message can never be sent, and is finished.
     mutating func resendNext(_ body: (Entry, UnsafeRawBufferPointer) -> Bool) {
+        assert(self.resendIndex < self.inFlight, "only a message in flight is retransmitted")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.resendIndex)
         self.resendIndex += 1
         self.unsentRetransmissions -= 1
@@ -394,6 +396,7 @@ struct SessionQueue: Sendable {
 
     /// `releaseDropped` must follow.
     mutating func markOldestDropped() {
+        assert(self.heldWaitingCount > 0, "only a waiting message in memory can be dropped")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight + self.dropped)
         self.heldBytes -= Int(self.entries[index].length)
         if self.entries[index].qos == .atMostOnce { self.atMostOnce -= 1 }
@@ -460,6 +463,7 @@ struct SessionQueue: Sendable {
     }
 
     mutating func finish(_ index: CircularBuffer<Entry>.Index) {
+        assert(self.entries[index].state != .done, "a message is finished only once")
         if self.entries[index].qos == .atMostOnce { self.atMostOnce -= 1 }
         self.entries[index].state = .done
         if self.entries[index].message != 0 {

@@ -230,7 +230,10 @@ final class WillRegistry: Sendable {
     /// Returns nil if the log ends at `serial`.
     func page(after serial: UInt64, countMax: Int, selection: ConnectionSelection = .direct) -> ConnectionPage? {
         guard serial != self.serial else { return nil }
-        return self.state.withLock { $0.log.page(after: serial, countMax: countMax, selection: selection) }
+        return self.state.withLock { (state) -> ConnectionPage in
+            assert(state.log.serial == self.serial, "links see each new connection without taking the lock")
+            return state.log.page(after: serial, countMax: countMax, selection: selection)
+        }
     }
 
     // MARK: Wills
