@@ -1,5 +1,6 @@
 """Runs `scripts/lint` on a temporary tree. New files are checked without being listed anywhere."""
 
+import os
 import pathlib
 import shutil
 import subprocess
@@ -9,10 +10,17 @@ import pytest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
+def needs(tool):
+    """Only `scripts/test --full` installs this tool for the tests, so that other runs do not wait for it."""
+    is_missing = not shutil.which(tool) and os.environ.get("DUNLIN_FULL") != "1"
+    return pytest.mark.skipif(is_missing, reason=f"{tool} is not installed")
+
+
 @pytest.fixture
 def tree(tmp_path):
     """A tree with the lint scripts and their settings, but none of the repository's other files."""
-    for name in ("scripts/common.sh", "scripts/lint", "pyproject.toml", ".shellcheckrc"):
+    settings = ("scripts/lint-exempt.txt", "pyproject.toml", ".shellcheckrc", ".eslintrc.json")
+    for name in ("scripts/common.sh", "scripts/lint", *settings):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
     requirements = tmp_path / "Tests/EndToEndTests/requirements.txt"
@@ -38,6 +46,16 @@ UNTYPED = "def double(number):\n    return number * 2\n"
 TYPED = "def double(number: int) -> int:\n    return number * 2\n"
 WRONG_TYPE = "def double(number: int) -> int:\n    return str(number)\n"
 UNQUOTED = 'rm -r "$1"/$2\n'
+UNDEFINED = "export const double = (number) => numbr * 2;\n"
+OUT_OF_BOUNDS = "int last(void) {\n    int numbers[2] = {1, 2};\n    return numbers[2];\n}\n"
+MODERN = """export class Counter {
+  #count = 0n;
+  #step() { return BigInt(document.body?.childElementCount ?? 1); }
+  #add() { this.#count += this.#step(); }
+  next() { this.#add(); return this.#count; }
+}
+"""
+WEB = "Sources/Management/CDunlinConsoleAssets/web"
 
 
 @pytest.mark.parametrize(
@@ -54,6 +72,10 @@ UNQUOTED = 'rm -r "$1"/$2\n'
         ("scripts/new", "#!/bin/sh\n" + UNQUOTED, "SC2086"),
         (".ci/new", "#!/usr/bin/env bash\n" + UNQUOTED, "SC2086"),
         ("deploy/new.sh", "# shellcheck shell=sh\n" + UNQUOTED, "SC2086"),
+        pytest.param(f"{WEB}/new.js", UNDEFINED, "no-undef", marks=needs("eslint")),
+        pytest.param("Tests/new.mjs", UNDEFINED, "no-undef", marks=needs("eslint")),
+        pytest.param("Benchmarks/new.c", OUT_OF_BOUNDS, "arrayIndexOutOfBounds", marks=needs("cppcheck")),
+        pytest.param("Benchmarks/new.h", OUT_OF_BOUNDS, "arrayIndexOutOfBounds", marks=needs("cppcheck")),
     ],
 )
 def test_a_new_file_with_a_fault_fails(tree, name, text, finding):
@@ -74,9 +96,39 @@ def test_new_files_without_a_fault_pass(tree):
     assert status == 0, output
 
 
-def test_an_exempt_file_is_not_checked(tree):
-    status, output = lint(tree, "Benchmarks/compare.py", UNUSED + UNTYPED)
+@needs("eslint")
+def test_new_javascript_passes_with_modern_syntax_and_the_globals_of_its_folder(tree):
+    (tree / "Tests/new.js").write_text('console.log(require("fs"), process.argv);\n')
+    status, output = lint(tree, f"{WEB}/new.js", MODERN)
     assert status == 0, output
+    assert "2 JavaScript files" in output
+
+
+@needs("cppcheck")
+def test_a_new_c_file_passes_although_it_includes_an_exempt_header_with_a_fault(tree):
+    (tree / "Benchmarks/mqload").mkdir(parents=True)
+    (tree / "Benchmarks/mqload/transport.h").write_text(OUT_OF_BOUNDS)
+    status, output = lint(tree, "Benchmarks/mqload/new.c", '#include "transport.h"\nint main(void) { return 0; }\n')
+    assert status == 0, output
+    assert "1 C files" in output
+
+
+@pytest.mark.parametrize(
+    "name, text",
+    [
+        ("Benchmarks/compare.py", UNUSED + UNTYPED),
+        (f"{WEB}/app.js", UNDEFINED),
+        ("Benchmarks/sigsuspend.c", OUT_OF_BOUNDS),
+    ],
+)
+def test_an_exempt_file_is_not_checked(tree, name, text):
+    status, output = lint(tree, name, text)
+    assert status == 0, output
+
+
+def test_every_exempt_javascript_and_c_file_exists():
+    names = (ROOT / "scripts/lint-exempt.txt").read_text().splitlines()
+    assert [name for name in names if not name.startswith("#") and not (ROOT / name).is_file()] == []
 
 
 def test_one_run_shows_the_faults_of_all_files(tree):
