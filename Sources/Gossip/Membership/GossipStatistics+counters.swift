@@ -17,7 +17,7 @@ extension GossipStatistics {
         ]
     }
 
-    /// The counters of input that was dropped or not answered.
+    /// The counters of input that was dropped or got no response.
     package var dropped: [(name: String, count: Int)] {
         [
             ("malformed", self.malformed),

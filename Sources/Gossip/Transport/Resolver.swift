@@ -98,7 +98,6 @@ enum Resolver {
         }
     }
 
-    /// The addresses of this host's interfaces.
     static func interfaceAddresses() -> [NodeAddress] {
         // Without a list of interfaces there is none to choose from.
         ((try? System.enumerateDevices()) ?? []).compactMap { $0.address.flatMap { NodeAddress($0) } }

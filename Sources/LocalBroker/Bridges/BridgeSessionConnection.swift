@@ -112,7 +112,7 @@ package final class BridgeSessionConnection {
 extension BridgeSessionConnection: Sendable {}
 
 extension Connection {
-    /// Accepts the CONNECT of a bridge link, to which no authentication or limit applies.
+    /// Accepts the CONNECT of a bridge's connection, to which no authentication or limit applies.
     func acceptBridge(named name: String, _ connect: Connect) {
         self.inbound.packetSizeMax = FrameScanner.packetSizeMax
         self.connect.isBridge = true

@@ -224,7 +224,8 @@ struct BrokerStorage: Sendable {
         self.peerPositions = positions
         self.temporaryBans = temporaryBans
         self.knownMembers = knownMembers
-        // A repaired database may have lost the sessions that it had adopted, so their former node must not discard them.
+        // A repaired database may have lost the sessions that it had adopted, so their failed primary must not discard
+        // them.
         if isIncomplete { membership.records = nil }
         self.membership = membership
         if let announced: UInt64 = membership.renumbering?.announced {

@@ -18,7 +18,7 @@ import Protocol
 /// ```text
 /// shard                                      storage writer                        replicas
 /// store, awaitStorage
-/// end of the tick: handInJournal  ------->   SubmissionQueue: complete the groups
+/// end of the tick: submitJournal  ------->   SubmissionQueue: complete the groups
 ///                                            WriteSchedule: wait until due
 ///                                            PendingChanges: combine by key
 ///                                            write one transaction       ------->  store the batch

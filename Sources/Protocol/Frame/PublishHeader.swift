@@ -35,7 +35,6 @@ package struct PublishHeader: Sendable {
         self.subscriptionIdentifier = subscriptionIdentifier
     }
 
-    /// The first byte of the packet.
     package var firstByte: UInt8 {
         0x30 | (self.dup ? 8 : 0) | self.qos.rawValue << 1 | (self.retain ? 1 : 0)
     }

@@ -95,7 +95,7 @@ struct EarlyAdoptionTests {
         #expect(core.isHealthy(at: self.at(.seconds(119))))
     }
 
-    // MARK: SuccessionCore
+    // MARK: PromotionCore
 
     @Test(
         "sessions are adopted once after a short wait, until the primary returns or is proven dead",

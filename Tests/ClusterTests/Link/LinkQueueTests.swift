@@ -191,7 +191,7 @@ struct LinkQueueTests {
         #expect(receiver.onHello(stream: 1) == nil)
     }
 
-    @Test("share group messages are removed from a gone peer's queue without changing the sequence numbers")
+    @Test("share group messages are removed from an absent peer's queue without changing the sequence numbers")
     func shares() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()

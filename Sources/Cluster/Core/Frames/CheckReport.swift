@@ -42,7 +42,7 @@ package struct CheckReport: Hashable, Sendable {
     /// The size of an unused field, which remains part of the wire format.
     private static let reservedBytes: Int = 8 * LinkProtocol.retainedBuckets
 
-    /// The number of the request that this answers.
+    /// The number of the request to which this responds.
     package var request: UInt64
     package var isLast = true
     /// The number of retained messages, and the digests of their buckets.

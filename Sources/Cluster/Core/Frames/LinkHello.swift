@@ -111,7 +111,6 @@ package struct LinkHelloResponse: Hashable, Sendable {
     /// Whether the acceptor accepts the link, and if not, why.
     package enum Decision: UInt8, Hashable, Sendable {
         case accepted = 0
-        /// No protocol version in common.
         case noCommonVersion = 1
         /// The acceptor does not know the initiator or this boot epoch yet. The initiator should retry.
         case unknownMember = 2

@@ -121,7 +121,7 @@ package struct LinkSender: Sendable {
     /// How many of those records, counted from the first, the peer has or will never receive.
     package private(set) var finished: UInt64 = 0
 
-    /// `messages`, without the batches of claims and answers that were sent last. The peer acknowledges those late.
+    /// `messages`, without the batches of claims and responses that were sent last. The peer acknowledges those late.
     package var outstandingMessages: Int {
         let last: Int? = self.unacknowledged.lastIndex { !$0.content.isClaimBatch }
         return self.messages - (self.unacknowledged.count - (last.map { $0 + 1 } ?? 0))
@@ -502,7 +502,7 @@ package struct LinkSender: Sendable {
 }
 
 extension RecordBatch {
-    /// Whether this is a control message with a batch of claims (kind 30), or with the answer to one (kind 40).
+    /// Whether this is a control message with a batch of claims (kind 30), or with the response to one (kind 40).
     package var isClaimBatch: Bool {
         guard self.isControl else { return false }
         let kind: UInt8? = self.records.getInteger(at: self.records.readerIndex)

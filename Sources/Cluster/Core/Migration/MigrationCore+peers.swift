@@ -73,7 +73,7 @@ extension MigrationCore {
         let keepsSessions: Bool = hasReplicas || isStopping || self.promotedReplicas.values.contains(peer)
         self.expectPromotedReplica(of: peer, now: now)
         var actions: [Action] = []
-        // Drop the peer's held claims first: the end of a departure starts the next one.
+        // Drop the peer's held claims first: the end of an outgoing migration starts the next one.
         var dropped: [UInt64] = []
         for key in self.outgoing.sortedKeys { dropped += self.outgoing[key]?.held.removeClaims(of: peer) ?? [] }
         dropped += self.laggingPeerTracker.removeClaims(of: peer)

@@ -90,7 +90,7 @@ package enum MigrationMessage: Hashable, Sendable {
     /// false, no marker will follow.
     case residual(claim: UInt64, laggingPeer: NodeID, isMarked: Bool, isLast: Bool, ByteBuffer)
     // Only between nodes that replicate.
-    /// Precedes the response to a claim: the sender has a replica of `owner` that contains the claimed session.
+    /// Precedes the response to a claim: the sender has a replica of `primary` that contains the claimed session.
     case replica(claim: UInt64, primary: NodeID)
     /// The sender has promoted a replica.
     case promotedReplica(PromotionNotice)
@@ -115,11 +115,11 @@ package enum MigrationMessage: Hashable, Sendable {
     ///
     /// - Parameter wasLaggingPeer: a session had to wait for its source to forward the promoted replica's messages.
     case barrierPassed(UInt64, wasLaggingPeer: Bool)
-    /// Precedes the response to a claim: the sender has offered the session, and `owner` has taken it.
+    /// Precedes the response to a claim: the sender has offered the session, and `holder` has taken it.
     case handedOff(claim: UInt64, holder: NodeID)
     /// Several claims, in order.
     case claims([Claim])
-    /// The answer `none`, with epoch 0, to each of these claims.
+    /// The response `none`, with epoch 0, to each of these claims.
     case noSessions(claims: [UInt64])
     /// Copies a deep queue before the subscriptions are sent.
     case paging(claim: UInt64, PageMessage)
@@ -135,7 +135,7 @@ package enum MigrationMessage: Hashable, Sendable {
     case flushed(UInt64)
     /// Lets claims finish without the response of an unresponsive peer.
     case bypass(BypassMessage)
-    /// The response to the last part of a `rest`. The source redirects the messages unless they are stored.
+    /// The response to the last part of a `residual`. The source redirects the messages unless they are stored.
     case residualStored(claim: UInt64, laggingPeer: NodeID, isStored: Bool)
     /// The sender has sessions only for these clients.
     case census(ClientCensus)

@@ -12,7 +12,7 @@ package struct OutgoingMigrationTable: Sendable {
     var sortedKeys: [ClaimKey] { self.migrations.keys.sorted(by: ClaimKey.order) }
     package var values: Dictionary<ClaimKey, OutgoingMigration>.Values { self.migrations.values }
 
-    /// Changes a departure in place. Only `insert` and `remove` may add or remove one.
+    /// Changes a migration in place. Only `insert` and `remove` may add or remove one.
     package internal(set) subscript(key: ClaimKey) -> OutgoingMigration? {
         get { self.migrations[key] }
         _modify { yield &self.migrations[key] }

@@ -64,7 +64,7 @@ package struct ReplicaReceiver: Sendable {
         return self.applied.map { .replicated($0) } ?? .none(.noReplica)
     }
 
-    /// A *copy* frame has arrived.
+    /// A `replication` frame has arrived.
     ///
     /// - Parameter shortage: set if disk or memory runs short.
     /// - Throws: `LinkError` if the connection must be closed. The replica is then no longer updated.

@@ -14,7 +14,6 @@ package enum ReplicatedChanges {
         .settings, .sessions, .subscriptions, .messages, .deliveries, .receipts, .wills,
     ]
 
-    /// Whether the setting with this name is replicated.
     package static func isReplicated(setting name: String) -> Bool { ReplicatedSettings.contains(name) }
 
     package static func encode(_ changes: some Sequence<StorageChange>) -> ByteBuffer {

@@ -11,7 +11,7 @@ import Protocol
 ///                 count u16, { number u16, filter }                        shared subscriptions by number
 ///                 count u32, { state u8, QoS and retain u8, packet identifier u16, share u16, identifier u32,
 ///                              length u32, record }                        messages, in order
-///                 away u8, if 1: milliseconds until the end u64 (all ones: none), will u8,
+///                 offline u8, if 1: milliseconds until the end u64 (all ones: none), will u8,
 ///                          if 1: milliseconds until it is due u64, delay u32, expires u8, expiry u32,
 ///                                length u32, record
 ///                 former u8, if 1: boot epoch u64, batch u64,                after a failover: `FailedPrimary`

@@ -1,6 +1,6 @@
 import Cluster
 
-/// Every node's answer to `BridgesRequest`, from which `node bridges` and `node check` are computed.
+/// Every node's response to `BridgesRequest`, from which `node bridges` and `node check` are computed.
 package struct BridgeSurvey: Sendable {
     package typealias Item = BridgesRequest.Item
 

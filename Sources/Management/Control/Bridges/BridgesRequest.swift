@@ -1,4 +1,4 @@
-/// Asks one node about its bridges. `BridgeListRequest` combines the answers for operators.
+/// Asks one node about its bridges. `BridgeListRequest` combines the responses for operators.
 package struct BridgesRequest: ControlRequest {
     package static let command: String = "local-bridges"
 

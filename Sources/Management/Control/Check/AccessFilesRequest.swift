@@ -7,7 +7,7 @@ package struct AccessFilesRequest: ControlRequest {
 
     package static let command: String = "access-files"
 
-    /// Compares this node's files with those of every peer that responds and supports the question.
+    /// Compares this node's files with those of every peer that responds and supports the request.
     package static func differences(
         of node: String,
         broker: Broker,

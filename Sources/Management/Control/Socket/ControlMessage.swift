@@ -4,7 +4,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The protocol of a node's control socket: the client writes one line of JSON, the node answers with one line and
+/// The protocol of a node's control socket: the client writes one line of JSON, the node responds with one line and
 /// closes.
 ///
 /// ```

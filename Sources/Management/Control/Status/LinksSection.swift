@@ -68,7 +68,6 @@ package struct LinksSection: StatusSection {
         }
     }
 
-    /// The node's own table.
     package var ownTable: Table
     /// Failed and broken links, by reason.
     package var failures: [String: UInt64]?

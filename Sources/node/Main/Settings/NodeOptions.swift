@@ -98,7 +98,6 @@ struct NodeOptions: ParsableArguments {
     }
 }
 
-/// The node's addresses.
 struct AddressOptions: OptionsWithTraits {
     static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.virtualAddress])
 

@@ -260,7 +260,7 @@ package final class LinkHub {
 
     /// Decides whether to accept a link.
     ///
-    /// - Returns: the answer to the hello, and the peer if it is accepted.
+    /// - Returns: the response to the hello, and the peer if it is accepted.
     func admit(_ hello: LinkHello, link: IncomingLink) -> (LinkHelloResponse, LinkPeer?) {
         var response = LinkHelloResponse(
             decision: .accepted,

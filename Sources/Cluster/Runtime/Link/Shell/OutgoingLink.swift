@@ -209,7 +209,7 @@ package final class OutgoingLink: LinkInitiator {
         self.lastHeard = self.hub.loop.now
     }
 
-    /// Whether the link is open and the peer has answered the last heartbeat, or is about to.
+    /// Whether the link is open and the peer has responded to the last heartbeat, or is about to.
     var isResponsive: Bool { self.phase == .up && !self.hasMissedHeartbeat }
 
     /// Whether the link has been up, and has since been unresponsive or down for longer than a heartbeat interval.
