@@ -140,7 +140,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("messages for a gone peer's persistent sessions are kept until it returns")
+    @Test("messages for an absent peer's persistent sessions are kept until it returns")
     func queuedForAbsentPeer() async throws {
         let a = try await RunningNode.start("a")
         let first = try await RunningNode.start("b")
@@ -177,7 +177,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("share group messages that a gone peer has not received are redispatched at once")
+    @Test("share group messages that an absent peer has not received are redispatched at once")
     func sharesOfThePeer() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
