@@ -115,7 +115,7 @@ package struct ReplicaSet: Sendable {
 
     /// All other members that are alive.
     package mutating func onMembers(_ members: [ReplicaPlacement.Member], now: NIODeadline) -> [Instruction] {
-        // The connection to a replaced machine can stay open and silent, so it does not show that the replica is gone.
+        // A replaced machine can leave its connection half-open, so that does not show that the replica is gone.
         let retained = members.filter(self.placement.retainsReplicas).map(\.name)
         self.placement.onMembers(members, now: now)
         var instructions: [Instruction] = []
