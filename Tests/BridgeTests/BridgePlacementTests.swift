@@ -110,7 +110,7 @@ struct BridgePlacementTests {
         node.expect(.start, after: restarts ? 3 : 60, ["a": nil])
     }
 
-    @Test("a displaced node does not act on a poll that misses the winner")
+    @Test("a node that lost the bridge to another does not restart it while a poll shows no active node")
     func displaced() {
         var node = PlacementDriver()
         node.placement.onDisplaced(now: node.now)
@@ -135,7 +135,10 @@ struct BridgePlacementTests {
         node.expect(.probe, after: 0, ["a": .failing(30)])
     }
 
-    @Test("a probe does not count once the active node has recovered", arguments: [false, true])
+    @Test(
+        "a standby's successful probe of the remote broker is discarded once the active node has recovered",
+        arguments: [false, true]
+    )
     func recovery(isLate: Bool) {
         var node = PlacementDriver()
         node.expect(.probe, after: 0, ["a": .failing(30)])

@@ -87,7 +87,10 @@ struct InProcessChannelTests {
         }
     }
 
-    @Test("bytes wait for activation, and an end that is never activated is released", arguments: [true, false])
+    @Test(
+        "an in-process channel delivers bytes only after activation, and is released if it is never activated",
+        arguments: [true, false]
+    )
     func activation(activates: Bool) throws {
         try self.withPair(activates: false) { a, b, loop in
             a.send("1")

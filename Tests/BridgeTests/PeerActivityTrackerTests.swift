@@ -58,7 +58,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity.isPeerUnreachable == !hasLeft)
     }
 
-    @Test("two running nodes contest the session")
+    @Test("two nodes that both run the bridge count as rivals for the remote session")
     func duplicate() {
         var node = PlacementDriver(own: .active)
         node.poll(["a": .active])

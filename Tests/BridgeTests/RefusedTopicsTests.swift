@@ -15,7 +15,7 @@ final class RefusedTopicsTests {
         self.topics.withholds(topic: [topic], payloadBytes: bytes, now: .distantPast + .seconds(seconds))
     }
 
-    @Test("two messages in a row pause their topic, except for smaller messages")
+    @Test("a topic is paused after two of its messages close the connection, but smaller messages are still sent")
     func pauses() {
         self.identify()
         #expect(!self.withholds())
@@ -26,7 +26,7 @@ final class RefusedTopicsTests {
         #expect(self.withholds(at: 179) && !self.withholds(at: 180))
     }
 
-    @Test("an accepted message in between clears the topic")
+    @Test("a topic is not paused if the remote broker accepts a message on it between two refusals")
     func accepted() {
         self.identify()
         #expect(!self.withholds())

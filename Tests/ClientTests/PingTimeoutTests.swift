@@ -15,7 +15,7 @@ struct PingTimeoutTests {
         }
     }
 
-    @Test("the timeout runs from when the earlier bytes have been delivered")
+    @Test("the ping timeout starts once the bytes that precede PINGREQ have been delivered")
     func upload() {
         #expect(self.expiry { $0 * 1000 } == 111)
     }

@@ -53,7 +53,7 @@ struct HTTPSettingsTests {
         }
     }
 
-    @Test("a name yields only allowed addresses, and those that failed come last")
+    @Test("a host name resolves only to allowed addresses, with those that failed to connect listed last")
     func resolution() async throws {
         let all = try ["192.0.2.1", "10.0.0.1", "10.0.0.2"].map { try SocketAddress(ipAddress: $0, port: 80) }
         let lookup = MultiThreadedEventLoopGroup.singleton.next().makeSucceededFuture(all)

@@ -9,7 +9,7 @@ struct RequestWindowTests {
     /// Simulates a minute in steps of 10 ms, with five times the load that the service can handle. Clients give up after
     /// ten seconds, and the service completes every request that it has received.
     @Test(
-        "an overloaded service spends its time on clients that still wait",
+        "an overloaded authentication service gets the requests of clients that are still waiting",
         arguments: [(2, 20), (1, 30), (1, 100), (20, 200)]
     )
     func overload(workers: Int, steps: Int) {
@@ -36,7 +36,10 @@ struct RequestWindowTests {
         #expect(admitted >= 6000 * workers / steps * 8 / 10)
     }
 
-    @Test("a timeout fails the queue only if the service has stopped responding", arguments: [false, true])
+    @Test(
+        "a timeout fails the queued requests only if the authentication service has stopped responding",
+        arguments: [false, true]
+    )
     func timeout(hasResponded: Bool) {
         var window = RequestWindow<Int>(timeout: .seconds(5))
         for request in 0..<10 { window.enqueue(request, now: self.start) }

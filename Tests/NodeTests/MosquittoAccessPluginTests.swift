@@ -63,7 +63,7 @@ struct MosquittoAccessPluginTests {
     }
 
     @Test(
-        "a listener that would allow more is disabled",
+        "a listener is disabled if its translated settings would grant more access than mosquitto's",
         arguments: [
             "\(Self.dynamic)password_file /p", "\(Self.dynamic)acl_file /a", "\(Self.dynamic)plugin /lib/other.so",
             "\(Self.dynamic)\(Self.goAuth)", "\(Self.goAuth)allow_anonymous true",

@@ -85,7 +85,7 @@ struct MosquittoBridgeTranslationTests {
         ("# out 1 \"\" site/", BridgeRule("#", as: "site/#")),
     ]
 
-    @Test("prefixes are concatenated literally", arguments: topics)
+    @Test("the prefixes in a mosquitto topic line are joined to its pattern without a separator", arguments: topics)
     func topic(line: String, expected: BridgeRule) throws {
         let bridge = try self.bridge(Self.start + "topic " + line)
         #expect(bridge.outgoing + bridge.incoming + bridge.both == [expected])

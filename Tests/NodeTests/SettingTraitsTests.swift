@@ -17,7 +17,7 @@ struct SettingTraitsTests {
         return try Self.settings(new).reloading(startup.options.brokerConfiguration, startup: startup.entries)
     }
 
-    @Test("traits name only existing settings, and include every setting in the order of the report")
+    @Test("the lists of reloadable and cluster-wide settings name only existing settings, and cover the report order")
     func keys() throws {
         let catalogue = try SettingCatalogue.standard.get()
         let declared = catalogue.traits.reloadable + catalogue.traits.sameOnAllNodes

@@ -50,7 +50,7 @@ struct ImportPlanTests {
         }
     }
 
-    @Test("reading needs permission to subscribe and to receive")
+    @Test("an imported role may read only what it could both subscribe to and receive in mosquitto")
     func reading() throws {
         let rules = ["subscribePattern a/#", "publishClientReceive +/b", "publishClientSend w"]
         #expect(try self.convert(rules).roles[1].role == DirectoryRole(read: ["a/b"], write: ["w"]))
@@ -61,7 +61,7 @@ struct ImportPlanTests {
         #expect(split.roles.map(\.role.read) == [[], [], [], ["a/b"]])
     }
 
-    @Test("denials are broadened and reported")
+    @Test("imported deny rules are broadened to whole topic filters, and each change is reported")
     func denials() throws {
         let plan = try self.convert(
             ["!subscribePattern #", "!subscribeLiteral $share/g/a", "!publishClientSend b/x#/c"],
@@ -169,7 +169,10 @@ struct DirectoryImporterTests {
         #expect(node.directory.userCount == 10)
     }
 
-    @Test("a role with other rules blocks only new users", arguments: [false, true])
+    @Test(
+        "a role that already exists with different rules blocks only the import of new users",
+        arguments: [false, true]
+    )
     func differingRole(isDryRun: Bool) throws {
         let node = ImportNode()
         #expect(node.run(self.plan(["old"])).users == ["old"])

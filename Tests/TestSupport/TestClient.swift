@@ -6,7 +6,7 @@ package import Protocol
 import Synchronization
 package import Testing
 
-/// An MQTT client on a real socket. It sends only what the test tells it to, unless it is given an `response` closure.
+/// An MQTT client on a real socket. It sends only what the test tells it to, unless it is given a `response` closure.
 package final class TestClient: Sendable {
     /// The received packets, and the task that is waiting for one.
     private final class Inbox: Sendable {

@@ -2,7 +2,7 @@
 struct DirectoryIndex: Sendable {
     struct Role: Sendable {
         var isDeleted: Bool
-        /// The rules of each version.
+        /// The role's ACL rules, with one element for each of its current versions.
         var rules: [DirectoryRole]
     }
 

@@ -122,7 +122,7 @@ extension ClusterNode {
         }
     }
 
-    /// The requests of other nodes.
+    /// Registers the handlers for virtual address requests from other nodes.
     func addVirtualAddressRequests(to router: inout ControlRouter) {
         guard let service = self.virtualAddress else { return }
         router.add(AddressUpdate.self) { update in

@@ -65,7 +65,10 @@ struct RecoveryIncomingTests {
         return delivered
     }
 
-    @Test("one copy neither loses nor duplicates, even if all payloads are equal", arguments: [false, true])
+    @Test(
+        "with one copy of the bridge's session, incoming messages arrive exactly once, even with equal payloads",
+        arguments: [false, true]
+    )
     func oneReplica(areEqual: Bool) {
         for seed in self.seeds {
             #expect(
@@ -75,7 +78,7 @@ struct RecoveryIncomingTests {
         }
     }
 
-    @Test("two copies lose messages only without fingerprints")
+    @Test("with two copies of the bridge's session, incoming messages are lost only if recovery is off")
     func twoReplicas() {
         let all = Set(0..<Self.count)
         for seed in self.seeds { #expect(Set(self.delivered(seed: seed, replicas: 2)) == all, "seed \(seed)") }

@@ -28,7 +28,11 @@ struct RecoveryOutgoingTests {
         return replica
     }
 
-    @Test("restarts neither lose nor duplicate", arguments: Model.Remote.allCases, [false, true])
+    @Test(
+        "restarting the bridge neither loses nor duplicates outgoing messages",
+        arguments: Model.Remote.allCases,
+        [false, true]
+    )
     func restarts(remote: Model.Remote, hasPeers: Bool) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
@@ -42,7 +46,11 @@ struct RecoveryOutgoingTests {
         }
     }
 
-    @Test("a failover neither loses nor duplicates", arguments: Model.Remote.allCases, [false, true])
+    @Test(
+        "a failover of the bridge neither loses nor duplicates outgoing messages",
+        arguments: Model.Remote.allCases,
+        [false, true]
+    )
     func failover(remote: Model.Remote, isUnreachable: Bool) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
@@ -56,7 +64,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "a connection changes its QoS without duplicates or reordering",
+        "switching between QoS 1 and 2 during a connection neither duplicates nor reorders messages",
         arguments: Model.Remote.allCases,
         [false, true]
     )
@@ -87,7 +95,10 @@ struct RecoveryOutgoingTests {
         }
     }
 
-    @Test("refused sweeps lose nothing", arguments: Model.Remote.allCases)
+    @Test(
+        "no message is lost if the remote broker refuses the release of stale packet identifiers",
+        arguments: Model.Remote.allCases
+    )
     func refusedSweeps(remote: Model.Remote) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
@@ -126,7 +137,10 @@ struct RecoveryOutgoingTests {
         return model.lost
     }
 
-    @Test("a partition loses messages only without recovery", arguments: Model.Remote.allCases)
+    @Test(
+        "a network partition loses outgoing messages only if session recovery is off",
+        arguments: Model.Remote.allCases
+    )
     func partition(remote: Model.Remote) {
         for seed in self.seeds {
             #expect(self.lostInPartition(remote, seed: seed, recovers: true) == [], "seed \(seed)")

@@ -45,7 +45,7 @@ struct SessionRecoveryTests {
         return released
     }
 
-    @Test("a single node sweeps only for a new session or after dropping messages")
+    @Test("a single node releases stale packet identifiers only for a new session or after dropping messages")
     func singleNode() {
         var bridge = Bridge()
         #expect(bridge.connect() == [])
@@ -60,7 +60,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect() == [])
     }
 
-    @Test("a takeover keeps its own identifiers until a sweep has finished")
+    @Test("a node that takes over the bridge spares its own packet identifiers until it has released the others once")
     func takeover() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true, isTakeover: true, isPeerUnreachable: true)
@@ -71,7 +71,10 @@ struct SessionRecoveryTests {
         #expect(bridge.connect() == [])
     }
 
-    @Test("a connection that outlasts a partition proves that no other copy connected", arguments: [false, true])
+    @Test(
+        "no identifiers are released after a connection to the remote broker has outlasted the partition",
+        arguments: [false, true]
+    )
     func proof(outlasts: Bool) {
         var bridge = Bridge()
         _ = bridge.connect(seconds: 0...(outlasts ? 200 : 110))
@@ -80,7 +83,10 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers, seconds: 301...301) == [])
     }
 
-    @Test("a takeover at the remote suggests another copy only in a cluster", arguments: [false, true])
+    @Test(
+        "a session takeover at the remote broker causes a release of all identifiers only in a cluster",
+        arguments: [false, true]
+    )
     func takenOver(hasPeers: Bool) {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: hasPeers)
@@ -90,7 +96,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers) == [])
     }
 
-    @Test("after three sweeps without a response, one connection skips the sweep")
+    @Test("after three unanswered attempts to release stale identifiers, one connection skips that step")
     func refused() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)
@@ -104,7 +110,7 @@ struct SessionRecoveryTests {
         #expect(!bridge.recovery.fallback.isWanted)
     }
 
-    @Test("a sweep of all identifiers takes four round trips")
+    @Test("releasing all packet identifiers takes four round trips")
     func wholeRange() {
         var sweep: ReleaseSweep? = ReleaseSweep(from: .max, keeping: [], packetIDMax: .max)
         var released: [UInt16] = []

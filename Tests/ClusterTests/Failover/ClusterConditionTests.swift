@@ -37,7 +37,7 @@ struct ClusterConditionTests {
         #expect(!witness.retainsHistory)
     }
 
-    @Test("a presumed absence is not passed on, and a peer's report replaces it")
+    @Test("an absence that this node only presumes is not reported to peers, and a peer's report replaces it")
     func presumed() {
         var core = FailoverCore()
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)

@@ -17,7 +17,7 @@ struct DiskFaultPolicyTests {
         return actions
     }
 
-    @Test("a node refuses replicas after 2 s, and steps aside after 15 s")
+    @Test("a node with a failing disk refuses replicas after 2 s, and gives way to its own replica after 15 s")
     func yieldsToReplica() {
         #expect(
             self.actions(checks: 31, hasReplica: true)
@@ -30,7 +30,7 @@ struct DiskFaultPolicyTests {
         #expect(self.actions(checks: 1_000, hasReplica: false) == [4: .refuseReplicas(reason: "error")])
     }
 
-    @Test("after a suspension, the partner still gets time to learn of the refusal")
+    @Test("a node with a failing disk that was suspended still refuses replicas for a while before it gives way")
     func suspended() {
         #expect(
             self.actions(checks: 10, start: .seconds(600), hasReplica: true)

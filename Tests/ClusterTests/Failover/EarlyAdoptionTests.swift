@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("the newest promoted replica wins, unless proof of death decides between several in sync")
+    @Test("the newest promoted replica wins, but among several in-sync replicas one with proof of death does")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {
@@ -85,7 +85,7 @@ struct EarlyAdoptionTests {
         #expect(core.isHealthy(at: self.at(.hours(24))))
     }
 
-    @Test("an unsettled cluster prolongs a disturbance but does not start one")
+    @Test("an unsettled cluster stays unhealthy for longer after a fault, but does not become unhealthy by itself")
     func disturbance() {
         var core = FailoverCore()
         core.onDisturbance(now: self.at(.zero))
@@ -98,7 +98,7 @@ struct EarlyAdoptionTests {
     // MARK: PromotionCore
 
     @Test(
-        "sessions are adopted once after a short wait, until the primary returns or is proven dead",
+        "an unreachable primary's sessions are adopted once, shortly after the promotion of its replica",
         arguments: [false, true],
         [false, true]
     )

@@ -21,7 +21,10 @@ struct InterruptedFailoverTests {
         var isRedirecting: Bool
     }
 
-    @Test("its backlog is redirected only when it cannot return", arguments: Obstacle.allCases)
+    @Test(
+        "a dead promoted replica's backlog is redirected only when the replica cannot be promoted again",
+        arguments: Obstacle.allCases
+    )
     func retirement(obstacle: Obstacle) async throws {
         let node = try await RunningNode.start("a")
         var peers: [RunningNode] = []

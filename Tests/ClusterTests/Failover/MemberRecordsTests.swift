@@ -8,7 +8,10 @@ struct MemberRecordsTests {
 
     private func process(_ epoch: UInt64) -> NodeID { NodeID(name: "b", epoch: epoch) }
 
-    @Test("a failover covers no process of a later directory, whatever its epoch", arguments: [50, 200] as [UInt64])
+    @Test(
+        "a completed failover does not apply to a later process with another data directory, whatever its epoch",
+        arguments: [50, 200] as [UInt64]
+    )
     func order(epoch: UInt64) {
         var core = FailoverCore()
         let previous = LinkHello.FailoverRecord(epoch: 100, batch: 900)
@@ -22,7 +25,11 @@ struct MemberRecordsTests {
         #expect(core.isRecovered(self.process(100), through: 900))
     }
 
-    @Test("a replaced directory is retired once its sessions are safe", arguments: [nil, false, true], [false, true])
+    @Test(
+        "a member's previous data directory is retired once its sessions have been recovered",
+        arguments: [nil, false, true],
+        [false, true]
+    )
     func replacement(mayBeStale: Bool?, isEstablished: Bool) {
         var core = FailoverCore()
         if let mayBeStale { core.note(LinkHello.FailoverRecord(epoch: 100, batch: 1, mayBeStale: mayBeStale), of: "b") }
@@ -34,7 +41,9 @@ struct MemberRecordsTests {
         #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 
-    @Test("forgetting spreads to peers, and spares a running process and a restored backup")
+    @Test(
+        "peers learn of a forgotten member and retire its data directory, but not for its current process or a backup"
+    )
     func forgetting() {
         var records = MemberRecords()
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)

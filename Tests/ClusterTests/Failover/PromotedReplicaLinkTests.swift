@@ -74,7 +74,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "a promoted replica that its host ends is dismissed unless it has completed the failover",
+        "when a promotion ends, the promoted replica is dismissed as a peer unless it completed the failover",
         arguments: [true, false]
     )
     func hostHearsFirst(isDone: Bool) async throws {

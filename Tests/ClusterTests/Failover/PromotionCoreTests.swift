@@ -71,7 +71,7 @@ struct PromotionCoreTests {
         }
     }
 
-    @Test("a client that connects before its primary is declared gone causes a promotion as soon as it is")
+    @Test("if a client is already waiting, the replica is promoted as soon as its primary is declared lost")
     func earlyClient() {
         var core = self.core()
         core.onClient(of: self.primary, now: self.start)

@@ -8,7 +8,7 @@ import Testing
 struct ConnectionRelayTests {
     private let connection = AcceptedConnection(client: 1, epoch: 1)
 
-    @Test("a large cluster relays before messages, after three heartbeats, and when its members change")
+    @Test("a large cluster relays announcements before messages, after three heartbeats, or on a member change")
     func occasions() {
         var cursor = ConnectionCursor(serial: 0)
         let steps: [(ConnectionCursor.Occasion, peers: Int, end: UInt64)] = [
@@ -35,7 +35,7 @@ struct ConnectionRelayTests {
         #expect(log[2] == nil)
     }
 
-    @Test("only the entries that a receipt covers are skipped", arguments: [1, 2, 7])
+    @Test("relaying skips only the connection announcements that the peer has confirmed", arguments: [1, 2, 7])
     func interleavedSources(runLength: UInt64) {
         var log = ConnectionLog()
         // Node 0 stands for this node, node 1 is covered, and node 2 is not.
@@ -51,7 +51,10 @@ struct ConnectionRelayTests {
         }
     }
 
-    @Test("an entry never returns to its source, and receipts cover only direct entries", arguments: [true, false])
+    @Test(
+        "an announcement is never relayed to its source, and a peer's confirmation covers only direct ones",
+        arguments: [true, false]
+    )
     func receipts(isDirect: Bool) {
         var source = PeerConnections(NodeID(name: "a", epoch: 1))
         var target = PeerConnections(NodeID(name: "c", epoch: 1))
@@ -73,7 +76,10 @@ struct ConnectionRelayTests {
         }
     }
 
-    @Test("the replacement of a recent direct entry is direct", arguments: [1, 60])
+    @Test(
+        "an announcement that replaces a recent local one is sent directly instead of being relayed",
+        arguments: [1, 60]
+    )
     func replacement(seconds: Int) {
         var log = ConnectionLog()
         let later = AcceptedConnection(client: 1, epoch: 2)
@@ -82,7 +88,7 @@ struct ConnectionRelayTests {
         #expect(log.page(after: 0, countMax: 9).connections == (seconds == 1 ? [later] : []))
     }
 
-    @Test("a direct page ends at the last direct entry")
+    @Test("a page of direct announcements ends at the last direct one")
     func end() {
         var log = ConnectionLog()
         log.note(self.connection, isLocal: true, nowSeconds: 0)
@@ -91,7 +97,11 @@ struct ConnectionRelayTests {
         #expect(log.page(after: 1, countMax: 9) == ConnectionPage(connections: [], serial: 2))
     }
 
-    @Test("the flag and the receipts survive encoding", arguments: [true, false], [0, 2])
+    @Test(
+        "a page of connection announcements keeps its direct flag and its confirmations when encoded",
+        arguments: [true, false],
+        [0, 2]
+    )
     func encoding(isDirect: Bool, count: Int) throws {
         var page = ConnectionPage(connections: [self.connection], serial: 5)
         page.isDirect = isDirect

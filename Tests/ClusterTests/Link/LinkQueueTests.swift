@@ -329,7 +329,7 @@ struct LinkQueueTests {
     }
 
     @Test(
-        "when a peer is gone, lasting control messages are kept and others are voided but keep their numbers"
+        "when a peer is gone, control messages not marked as lasting become placeholders with the same numbers"
     )
     func lasts() throws {
         var sender = LinkSender(stream: 1)

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Recovery of links")
 struct LinkRecoveryTests {
-    @Test("a stream whose position is refused must be replaced by a new one")
+    @Test("after the receiver refuses a link stream's position, it accepts only a new stream")
     func refusedPosition() throws {
         var receiver = LinkReceiver()
         _ = receiver.onHello(stream: 1)

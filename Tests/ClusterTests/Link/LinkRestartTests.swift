@@ -5,7 +5,10 @@ import Testing
 
 @Suite("A link to a restarted receiver")
 struct LinkRestartTests {
-    @Test("the stored position may be missing or behind what was acknowledged", arguments: [nil, 1, 3] as [UInt64?])
+    @Test(
+        "a link resumes even if the receiver's stored position is missing or behind its acknowledgements",
+        arguments: [nil, 1, 3] as [UInt64?]
+    )
     func positionBehind(stored: UInt64?) throws {
         var sender = LinkSender(stream: 1)
         _ = try sender.onConnected(peerSequence: 0)

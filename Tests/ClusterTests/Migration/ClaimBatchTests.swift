@@ -49,7 +49,7 @@ struct ClaimBatchTests {
         #expect(due == [[], Array(0..<511)])
     }
 
-    @Test("steady arrivals in a large, responsive cluster leave time for a bypass")
+    @Test("with steady claims in a large cluster, a batch is sent sooner when only one peer is still awaited")
     func steadyArrivals() {
         var pacer = ClaimPacer<Int>()
         let open = ClaimPacer<Int>.Load(peers: 29, awaited: 29)

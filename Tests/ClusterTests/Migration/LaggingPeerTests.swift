@@ -496,7 +496,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a lagging peer is not held if the source is gone, and only once if the source does not respond")
+    @Test("a lagging peer is not paused if the source is gone, and only once if the source does not respond")
     func waitsOnce() throws {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)

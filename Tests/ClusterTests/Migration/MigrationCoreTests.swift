@@ -104,7 +104,10 @@ struct MigrationCoreTests {
         #expect(actions == [.takeBack(self.key), .send(owned, to: "b"), .send(owned, to: "c")])
     }
 
-    @Test("an announced session is compared if the peer may refuse the claim", arguments: [7, 9] as [UInt64])
+    @Test(
+        "a session that a peer announces during a claim is compared only if its epoch is higher than the claim's",
+        arguments: [7, 9] as [UInt64]
+    )
     func announcedDuringClaim(epoch: UInt64) {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)

@@ -87,7 +87,7 @@ struct OfferTests {
         #expect(!next.contains(.offersOver))
     }
 
-    @Test("fewer offers are open while clients claim their sessions, not counting those that wait for a disk")
+    @Test("fewer sessions are offered at a time while connecting clients claim theirs")
     func clientsFirst() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(200), to: ["b"], now: self.now)

@@ -50,7 +50,7 @@ struct PromotionWaitTests {
         )
     }
 
-    @Test("a claim keeps a deadline when the link returns to a node that was asked before")
+    @Test("a claim that waits for a node's replica still has a deadline after the link to that node returns")
     func lateLink() {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)

@@ -47,7 +47,10 @@ struct ResidualDeliveryTests {
         return (core, number)
     }
 
-    @Test("an installation counts once, and only after all subscriptions have arrived", arguments: [false, true])
+    @Test(
+        "the destination acts on installed routes once, and only after all subscriptions have arrived",
+        arguments: [false, true]
+    )
     func staleInstallation(isComplete: Bool) {
         var (core, number) = self.destination(hasAllSubscriptions: isComplete)
         let first = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)

@@ -191,7 +191,7 @@ struct UnresponsiveHolderTests {
         )
     }
 
-    @Test("a census removes its sender from the entries of ended sessions, and from no others")
+    @Test("a peer's list of its clients removes that peer from the locations of ended sessions only")
     func census() throws {
         var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }

@@ -7,7 +7,7 @@ import Testing
 struct OutboxCoreTests {
     private let member = NodeID(name: "b 2", epoch: 7)
 
-    @Test("a segment that its link delivers needs no redirection")
+    @Test("an outbox segment that the peer confirms over its link needs no redirection")
     func confirmation() {
         var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
         progress.onConfirmed(through: 4)
@@ -16,7 +16,7 @@ struct OutboxCoreTests {
         #expect(progress.isFinished)
     }
 
-    @Test("a segment is redirected again whenever a gap closes, and kept until none is left")
+    @Test("an outbox segment is redirected again whenever a missing member returns, and kept until none is missing")
     func gaps() {
         var progress = SegmentProgress(for: self.member, .abandoned)
         for gaps: Set<SegmentProgress.Gap> in [[.member("c")], [.recoveredMember("c")], []] {
@@ -29,7 +29,7 @@ struct OutboxCoreTests {
         }
     }
 
-    @Test("jobs that a promoted replica could not assign wait for its end, and never count as finished")
+    @Test("share group messages that a promoted replica could not assign stay in the outbox until it has ended")
     func unassignedJobs() {
         var progress = SegmentProgress(label: "reassign 0 ")
         #expect(progress.hasOnlyUnassignedJobs && !SegmentProgress(label: "reassign 0 b").hasOnlyUnassignedJobs)
@@ -40,7 +40,7 @@ struct OutboxCoreTests {
         #expect(progress.isDue(isMemberLinked: false, gaps: [.member("c")]))
     }
 
-    @Test("a segment's label preserves the work that remains")
+    @Test("an outbox segment's stored label records whether it must still be sent, redirected or reassigned")
     func labels() {
         var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
         #expect(progress.label == "send 7 b 2")
@@ -68,7 +68,7 @@ struct OutboxCoreTests {
         #expect(MemberRoster(text: "9 1 x\n1 8 b 2\n1") == roster)
     }
 
-    @Test("replaced hosts leave a bounded roster, which keeps those that are waited for")
+    @Test("the member roster stays bounded as hosts are replaced, and keeps the members that are still awaited")
     func bound() {
         var roster = MemberRoster()
         roster.onLinked(self.member)

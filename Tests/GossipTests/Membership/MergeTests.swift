@@ -228,7 +228,7 @@ struct MergeTests {
         }
     }
 
-    @Test("an earlier start of this node at its own address is refuted without asking anyone")
+    @Test("gossip about an earlier run of this node at the same address is refuted without a probe")
     func earlierStart() {
         var core = Self.core(epoch: 50)
         let echo = Self.alive(120, node: "me", address: [10, 0, 0, 1], epoch: 49)

@@ -6,7 +6,7 @@ import Testing
 @Suite("Replaced machines and duplicate names")
 struct ReplacedMachineTests {
     @Test(
-        "a cluster finds a seed that restarted without its data before that seed would serve clients",
+        "a seed that restarts without its data is found by the cluster before it would serve clients",
         arguments: [0, 2, 300] as [Int64],
         [false, true]
     )
@@ -25,7 +25,10 @@ struct ReplacedMachineTests {
         }
     }
 
-    @Test("two clusters with the same names keep them when a node joins both", arguments: 1...5 as ClosedRange<UInt64>)
+    @Test(
+        "no node gives up its name when a node joins two clusters that use the same node names",
+        arguments: 1...5 as ClosedRange<UInt64>
+    )
     func twoClusters(seed: UInt64) {
         let simulation = Simulation(seed: seed)
         simulation.settledCluster(3)

@@ -11,7 +11,7 @@ struct KeyMismatchesTests {
         try #require(NodeAddress(literal: host, port: 7_946))
     }
 
-    @Test("a former member yields to two nodes, but not to one node with two addresses")
+    @Test("a former member counts as rejected after key mismatches with two nodes, but not one node with two addresses")
     func majority() throws {
         var mismatches = KeyMismatches(now: self.start)
         mismatches.onMismatchedResponse(from: try self.address("10.0.0.1"), now: self.start)
@@ -22,7 +22,7 @@ struct KeyMismatchesTests {
         #expect(!mismatches.isRejected(hasJoined: true, now: self.start + TimeAmount.minutes(2)))
     }
 
-    @Test("a node yields to a seed that started later, unless the seed tries to join it")
+    @Test("a key mismatch with a seed that started later rejects this node, unless the seed also tries to join it")
     func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)

@@ -20,7 +20,7 @@ struct BridgeExchangeTests {
         UnfinishedExchanges(of: state, window: window, nowMilliseconds: 10_000)
     }
 
-    @Test("one window of unreceived QoS 2 messages may have been sent")
+    @Test("only one window of QoS 2 messages without PUBREC counts as possibly sent")
     func window() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -34,7 +34,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 2).hasDropped)
     }
 
-    @Test("messages queued after a failover were not sent")
+    @Test("messages that were queued after a failover do not count as possibly sent")
     func failover() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -86,7 +86,7 @@ struct BridgeExchangeTests {
         }
     }
 
-    @Test("stored releases are replicated, and deleted unless a session owns them")
+    @Test("stored pending PUBRELs are replicated, and are deleted unless they belong to a session")
     func storedReleases() {
         var stored = StoredReleases()
         for name in ["pubrel/1/5", "pubrel/1/0", "pubrel/2/5", "pubrel/3/5"] {

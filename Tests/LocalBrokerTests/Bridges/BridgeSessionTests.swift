@@ -279,7 +279,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("markers match nothing, and clients cannot use a bridge's client ID")
+    @Test("a bridge's $bridge/in/ filters receive no messages, and clients cannot use a bridge's client ID")
     func reserved() async throws {
         try await TestBroker.run(self.configuration()) { test in
             let bridge = try await TestBridgeLink.open(test.broker, window: 1)
@@ -313,7 +313,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("an identifier is free again after the receipts are cleared")
+    @Test("a bridge can reuse an unreleased QoS 2 identifier after its receipts are cleared")
     func clearReceipts() async throws {
         try await TestBroker.run(self.configuration(storage: MemoryStorage())) { test in
             let subscriber = try await test.connect("s")

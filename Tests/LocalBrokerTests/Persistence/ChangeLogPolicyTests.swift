@@ -12,7 +12,7 @@ struct ChangeLogPolicyTests {
         return policy
     }
 
-    @Test("a durable write is not appended after an unsynced commit, and no write after a failure")
+    @Test("the change log takes no durable write after an unsynced commit, and no write at all after a failure")
     func appending() {
         #expect(self.policy(isSynced: false).mayAppend(isDurable: false))
         #expect(!self.policy(isSynced: false).mayAppend(isDurable: true))
@@ -23,7 +23,7 @@ struct ChangeLogPolicyTests {
         #expect(policy.mustSyncCommit(now: self.now))
     }
 
-    @Test("durable or old records are overwritten only after a synced commit")
+    @Test("a commit must be synced if the change log has durable records, or records older than a few seconds")
     func syncing() {
         var policy = self.policy()
         policy.onAppended(bytes: 100, isDurable: false, now: self.now)
@@ -43,7 +43,7 @@ struct ChangeLogPolicyTests {
         #expect(!policy.fits(bytes: 1, keys: 8193))
     }
 
-    @Test("large writes bypass the log, and medium ones do for a while if queues grow")
+    @Test("large writes bypass the change log, and so do medium ones for a while after it filled with live data")
     func bypass() {
         let medium: [StorageChange] = [.put(.retained("t", String(repeating: "x", count: 70_000), stamp: 1))]
         var policy = self.policy()

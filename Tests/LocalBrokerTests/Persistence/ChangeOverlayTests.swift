@@ -59,7 +59,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("a put and its deletion cancel only if the key cannot be in the tables")
+    @Test("a put and its deletion cancel each other only if the database cannot already have the key")
     func cancelling() {
         var overlay = ChangeOverlay()
         overlay.bounds = ChangeOverlay.Bounds(messages: 5, deliveries: 5)

@@ -132,7 +132,7 @@ private struct LoadModel {
 @Suite("The commit window and waiting publishers")
 struct CommitWindowTests {
     @Test(
-        "streams share commits",
+        "messages from steady publishers are grouped into few commits, with a bounded delay",
         arguments: [1, 3, 10, 30],
         [(333, true), (1000, true), (500, false), (1000, false)]
     )
@@ -143,14 +143,14 @@ struct CommitWindowTests {
         #expect(outcome.longestHold <= 14_000)
     }
 
-    @Test("infrequent messages never wait", arguments: [1, 20, 80])
+    @Test("the commit of an infrequent message is never delayed", arguments: [1, 20, 80])
     func infrequent(rate: Int) {
         let publishers = LoadModel.streams(count: 1, rate: rate, areRandom: true)
         #expect(LoadModel(publishers: publishers, duration: 30_000_000).run(seed: 1).longestHold == 0)
     }
 
     @Test(
-        "waiting publishers keep their throughput",
+        "publishers that wait for each acknowledgement keep 90% of their throughput",
         arguments: [(1, 200, 1), (4, 200, 1), (1, 2000, 1), (10, 2000, 1), (1, 200, 20), (1, 9000, 1), (1, 30_000, 1)]
     )
     func waiting(count: Int, pause: Int, window: Int) {
@@ -160,7 +160,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "a waiting publisher keeps half of its throughput alongside streams",
+        "a publisher that waits for each acknowledgement keeps half of its throughput alongside steady ones",
         arguments: [200, 2000, 4000, 6000, 9000, 12_000, 30_000],
         [1, 20]
     )
@@ -170,21 +170,21 @@ struct CommitWindowTests {
         #expect(LoadModel(publishers: publishers, duration: 4_000_000).throughput() > 0.5)
     }
 
-    @Test("a publisher that was fast alone is recognized when streams start")
+    @Test("a publisher that waits for each acknowledgement is still recognized when steady publishers start")
     func streamsStartLater() {
         let streams = (0..<30).map { LoadModel.Publisher(.periodic(30_000), start: 1_000_000 + $0 * 1000) }
         let model = LoadModel(publishers: streams + [LoadModel.Publisher(.waiting(100...200))], duration: 4_000_000)
         #expect(model.throughput() > 0.85)
     }
 
-    @Test("a waiting publisher is not limited by a slow subscriber", arguments: [1, 20])
+    @Test("a slow subscriber does not limit a publisher that waits for each acknowledgement", arguments: [1, 20])
     func slowSubscriber(window: Int) {
         let publishers = [LoadModel.Publisher(.waiting(100...200, window: window))]
         #expect(LoadModel(publishers: publishers, subscriberRoundTrip: 5000).throughput() > 0.9)
     }
 
     @Test(
-        "periodic publishers that only appear to wait are nearly always deferred",
+        "periodic publishers that only appear to wait for acknowledgements still cause few commits",
         arguments: [(1, 125, 5000), (30, 1000, 18_000), (1, 1000, 5700)]
     )
     func falsePositive(count: Int, rate: Int, roundTrip: Int) {
@@ -195,7 +195,7 @@ struct CommitWindowTests {
         #expect(outcome.commits < 32 * rate / 15)
     }
 
-    @Test("only this node's reports are announced, each once")
+    @Test("only waiting publishers on this node are announced to peers, once per report")
     func announcements() {
         let reports = WaitingPublishers()
         var announced = NIODeadline.distantPast

@@ -167,7 +167,7 @@ struct DatabaseLogTests {
 
 @Suite("Reasons why a directory cannot be written")
 struct WriteObstacleTests {
-    @Test("only potentially temporary errors count as write obstacles")
+    @Test("a full or read-only disk counts as a temporary write obstacle, and other errors do not")
     func kinds() {
         #expect(WriteObstacle(ENOSPC) == .full)
         #expect(WriteObstacle(EDQUOT) == .full)

@@ -8,7 +8,7 @@ import Testing
 struct DeferralPolicyTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("only nearby subscribers are deferred while a publisher is waiting")
+    @Test("while a publisher waits for acknowledgements, writes are deferred only for nearby subscribers")
     func waitingPublisher() {
         var policy = DeferralPolicy()
         policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
@@ -17,7 +17,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.roundTripMax)
     }
 
-    @Test("a busy shard keeps deferring although a publisher is waiting")
+    @Test("a busy shard keeps deferring writes even if a publisher is waiting for acknowledgements")
     func busyShard() {
         var policy = DeferralPolicy()
         policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
@@ -28,7 +28,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
     }
 
-    @Test("the allowance follows the deferred subscribers only")
+    @Test("the time allowed for an acknowledgement depends only on subscribers whose writes are deferred")
     func allowance() {
         var policy = DeferralPolicy()
         policy.note(roundTrip: .milliseconds(5))
@@ -39,7 +39,7 @@ struct DeferralPolicyTests {
         #expect(policy.allowance == .milliseconds(4))
     }
 
-    @Test("one message a minute is enough to follow a round trip, and a single stall is tolerated")
+    @Test("one sample a minute keeps a round-trip estimate current, and a single slow sample is tolerated")
     func estimate() {
         var estimate = RoundTripEstimate()
         #expect(estimate.value > DeferralPolicy.roundTripMax)
@@ -63,7 +63,7 @@ struct DeferralPolicyTests {
         #expect(estimate.value > DeferralPolicy.roundTripMax)
     }
 
-    @Test("one timer covers many deliveries, and a late one does not pause deferral")
+    @Test("one timer covers many deferred deliveries, and deferral continues after late ones")
     func timer() {
         var deferred = DeferredDeliveries<Int>()
         for message: UInt64 in 1...20 { _ = deferred.add(.test(message: message)) { _ in } }

@@ -41,7 +41,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.takeSatisfied() == "second")
     }
 
-    @Test("the timer is relaxed while acknowledgements are on time, and tightened after a late one")
+    @Test("deferred deliveries are checked less often while acknowledgements are on time, until one is late")
     func steady() {
         typealias Deferred = DeferredDeliveries<String>
         var deferred = Deferred()
@@ -63,7 +63,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.timerDue == due)
     }
 
-    @Test("a relaxed timer never exceeds the maximum delay")
+    @Test("deferred deliveries are checked within the maximum delay, however many there are")
     func longest() {
         var deferred = DeferredDeliveries<String>()
         for message: UInt64 in 1...3000 { deferred.add(message, for: 1) }

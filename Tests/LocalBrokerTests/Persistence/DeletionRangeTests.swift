@@ -5,7 +5,7 @@ import Testing
 @testable import LocalBroker
 
 struct DeletionRangeTests {
-    @Test("deleting runs of messages spares gaps, other shards and other sessions")
+    @Test("deleting ranges of messages keeps the rows in between, and those of other shards and sessions")
     func deletesOnlyTheNamedRows() async throws {
         var random = SplitMix64(seed: 1)
         var puts: [StorageChange] = []

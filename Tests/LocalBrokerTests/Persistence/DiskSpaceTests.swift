@@ -35,7 +35,7 @@ struct DiskSpaceTests {
         #expect(!self.space(free: 30, reusable: 19).shouldVacuum)
     }
 
-    @Test("messages count against the credit from their submission until the next measurement")
+    @Test("submitted messages count against the free disk space until it is measured again after their write")
     func credit() {
         var budget = SpaceBudget()
         budget.onMeasured(self.space(free: 4), now: .now)

@@ -92,7 +92,7 @@ struct LazyWriteTests {
         case ticket, group, read, sync, shutdown
     }
 
-    @Test("lazy changes are flushed together and in order", arguments: Trigger.allCases)
+    @Test("low-priority changes are written together and in order", arguments: Trigger.allCases)
     func flush(trigger: Trigger) async throws {
         try await ManualWriter.run { bench async throws in
             for value in 1...50 {
@@ -117,7 +117,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("lazy changes are written when nothing follows", arguments: [0, 300])
+    @Test("low-priority changes are written after a delay even if no other write follows", arguments: [0, 300])
     func timer(delay: Int) async throws {
         try await ManualWriter.run(delay: delay) { bench async throws in
             for count in 1...3 {
@@ -127,7 +127,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("lazy changes join the retry on a full disk")
+    @Test("low-priority changes are included in the retry of a write that found the disk full")
     func fullDisk() async throws {
         try await ManualWriter.run { bench async throws in
             bench.storage.error = .full(reason: "test")
@@ -141,7 +141,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("a custom storage gets a failed separate write again before any later one")
+    @Test("a failed write to a custom storage is retried before any later write is accepted")
     func failedSeparateWrite() async throws {
         try await ManualWriter.run { bench async throws in
             bench.storage.error = .full(reason: "test")

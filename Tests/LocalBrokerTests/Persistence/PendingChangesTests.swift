@@ -64,7 +64,7 @@ struct PendingChangesTests {
         #expect(pending.take().contains(.delete(.message(7))))
     }
 
-    @Test("loaded messages are counted separately")
+    @Test("a message loaded at startup is kept until all of its loaded deliveries are finished")
     func uncounted() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7, 7, 8])

@@ -45,7 +45,7 @@ struct RecentArrivalsTests {
         }
     }
 
-    @Test("copies share a number on any shard, unless their expiries differ")
+    @Test("a message that arrives with several migrated sessions gets one storage number, unless its expiries differ")
     func sharing() {
         var node = Destination()
         let first = node.receive([1, 2, 3], expiry: 9_000)
@@ -53,7 +53,10 @@ struct RecentArrivalsTests {
         #expect(Set(node.receive([1, 2, 3], expiry: 60_000)).isDisjoint(with: first))
     }
 
-    @Test("a session's own messages do not end the sharing", arguments: [40, 100] as [UInt64])
+    @Test(
+        "migrated sessions keep sharing stored messages after a message that only one of them has",
+        arguments: [40, 100] as [UInt64]
+    )
     func interleaved(sessions: UInt64) {
         var node = Destination()
         var owners: [UInt64: UInt64] = [:]
@@ -67,7 +70,7 @@ struct RecentArrivalsTests {
         #expect((owners.count == 100 + Int(sessions)) == (sessions <= 62))
     }
 
-    @Test("numbers are forgotten when no more sessions arrive, and are not given out again")
+    @Test("shared storage numbers are forgotten when no more sessions arrive, and are not reused")
     func forgetting() {
         var node = Destination()
         let before = node.receive([1, 2, 3]) + node.receive([1, 9, 2])

@@ -142,7 +142,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 1, position: 3))
     }
 
-    @Test("the stored position never passes a deferred message")
+    @Test("a peer's stored stream position never passes a message whose write is deferred")
     func position() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "slow"] { driver.receive(for: name) }
@@ -151,7 +151,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 3, position: 3))
     }
 
-    @Test("a QoS 2 message is stored with its position, which no earlier one overwrites")
+    @Test("a peer's QoS 2 message is stored with its stream position, which no earlier position overwrites")
     func exactlyOnce() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")

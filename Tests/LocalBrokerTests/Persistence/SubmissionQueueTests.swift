@@ -21,13 +21,13 @@ struct SubmissionQueueTests {
         submissions.flatMap(\.tickets).map(\.number)
     }
 
-    @Test("a submission without a group is released at once")
+    @Test("a storage submission that is not part of a cross-shard group is passed on at once")
     func withoutGroup() {
         var queue = SubmissionQueue(shards: 2)
         #expect(self.numbers(queue.add(self.submission(1), from: 0)) == [1])
     }
 
-    @Test("a group is released with its last part")
+    @Test("a group of storage submissions is passed on when its last part arrives")
     func lastPart() {
         var queue = SubmissionQueue(shards: 3)
         let group = self.group(1, 3)
@@ -110,7 +110,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(4, self.group(1)), from: 1)) == [1, 3, 2, 4])
     }
 
-    @Test("a complete group waits for the incomplete one before it")
+    @Test("a complete group of storage submissions waits for an earlier incomplete one")
     func incomplete() {
         var queue = SubmissionQueue(shards: 3)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)

@@ -13,7 +13,7 @@ struct WriteScheduleTests {
         return [StorageSubmission(entries: Array(repeating: entry, count: count), urgency: urgency)]
     }
 
-    @Test("only the first lazy submission sets a deadline, and the next message's write includes all of them")
+    @Test("only the first low-priority change sets a write deadline, and the next message's write includes them all")
     func lazyChanges() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == self.time(201))
@@ -34,7 +34,7 @@ struct WriteScheduleTests {
         #expect(schedule.take(now: self.time(203)).count == 3)
     }
 
-    @Test("nothing waits beyond the size limit or without adaptation")
+    @Test("a lazy write is not postponed if it reaches the size limit or postponing is off")
     func limits() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy, count: WriteDelay.countMax), now: self.time(1)) == .distantPast)
@@ -42,7 +42,7 @@ struct WriteScheduleTests {
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == .distantPast)
     }
 
-    @Test("only an immediate submission needs the writer during a window")
+    @Test("during a commit window, only an immediate submission wakes the writer early")
     func window() {
         var schedule = WriteSchedule()
         for milliseconds in 0...250 as ClosedRange<UInt64> {

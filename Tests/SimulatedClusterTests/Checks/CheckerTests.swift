@@ -49,7 +49,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "a merge explains a duplicate only without replicas and soon after a fault",
+        "the checker tolerates a duplicate from a merge only without replicas and soon after a fault",
         arguments: [false, true],
         [false, true]
     )
@@ -64,7 +64,10 @@ struct CheckerTests {
         #expect(simulation.findings.map(\.cause) == [expected])
     }
 
-    @Test("a crash explains a QoS 1 duplicate only within the settling time", arguments: [false, true])
+    @Test(
+        "the checker tolerates a QoS 1 duplicate only if the crash closely followed the first delivery",
+        arguments: [false, true]
+    )
     func crash(isEarly: Bool) throws {
         let simulation = try self.simulation(qos: .atLeastOnce)
         let receipt = self.receive(0, in: simulation)
@@ -74,7 +77,10 @@ struct CheckerTests {
         #expect(simulation.isUnsettled(receipt, of: 0) == isEarly)
     }
 
-    @Test("a retransmission may overtake earlier messages only through another process", arguments: [false, true])
+    @Test(
+        "the checker lets a resent message overtake earlier ones only if its publisher reconnected to another process",
+        arguments: [false, true]
+    )
     func retransmission(hasMigrated: Bool) throws {
         let simulation = try self.simulation()
         let now = simulation.time.now
@@ -98,7 +104,10 @@ struct CheckerTests {
         #expect(simulation.findings.map { $0.cause == .unqueued } == [isShared && isAtMostOnce])
     }
 
-    @Test("a crash without a replica explains a QoS 2 duplicate only up to the PUBREL", arguments: [false, true])
+    @Test(
+        "the checker tolerates a QoS 2 duplicate after an unreplicated crash only if PUBREL was outstanding",
+        arguments: [false, true]
+    )
     func unfinishedExchange(isUnfinished: Bool) throws {
         let simulation = try self.simulation()
         var first = self.receive(0, in: simulation)
@@ -159,20 +168,20 @@ struct CheckerTests {
         return tally
     }
 
-    @Test("a burst that was acknowledged just before a fault is one incident")
+    @Test("duplicates of a burst that was acknowledged just before a crash count as one incident")
     func burst() throws {
         let tally = try self.repeatQueue(secondsBeforeCrash: 0.5)
         #expect(tally.excesses(for: .all) == [])
         #expect(tally.report(for: .all).contains("newSession incidents=1 "))
     }
 
-    @Test("a queue that is delivered twice fails, even with a cause and within a fault's window")
+    @Test("the checker fails a run that delivers a whole queue twice, even shortly after a fault")
     func repeatedQueue() throws {
         let excesses = try self.repeatQueue(secondsBeforeCrash: 1.5).excesses(for: .all)
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
     }
 
-    @Test("an incident does not cover further copies of its messages")
+    @Test("the checker fails a run that repeats the messages of one incident more than once")
     func repeatedBurst() throws {
         let excesses = try self.repeatQueue(secondsBeforeCrash: 0.5, copies: 2).excesses(for: .all)
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
@@ -216,7 +225,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "after a session has ended with its node, an older one may miss only what a node accepted without knowing it",
+        "after a session is lost with its node, a resumed older one may miss only messages of nodes unaware of it",
         arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
     )
     func olderSession(variant: String) throws {

@@ -21,7 +21,7 @@ struct ShardLayoutTests {
         return order
     }
 
-    @Test("loops overtake each other as the seed says, and each keeps the order of its deadlines")
+    @Test("the seed determines how event loops interleave, and each loop runs its tasks in deadline order")
     func interleaving() {
         let orders: [[Int]] = (1...5).map { self.order(seed: $0) }
         #expect(Set(orders).count > 1)
@@ -34,7 +34,7 @@ struct ShardLayoutTests {
         }
     }
 
-    @Test("a task is not in the event loop of another shard")
+    @Test("inEventLoop is true only for the loop that runs the current task")
     func currentLoop() {
         let loops = self.makeLoops()
         var seen: [Bool] = []

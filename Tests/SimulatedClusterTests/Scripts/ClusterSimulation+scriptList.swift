@@ -128,7 +128,7 @@ extension ClusterSimulation {
         case subscriptionOnLossyLink
         /// All nodes stop gracefully, and take messages as they start again in the same order.
         case staggeredRestart
-        /// An isolated node takes messages, loses power and is restarted.
+        /// An isolated node accepts messages, and restarts after a power failure and again after a graceful stop.
         case isolatedRestart
         /// An isolated node takes more messages than a link holds.
         case deepOutbox

@@ -36,7 +36,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// The client is owed nothing, but other sessions depend on routes with the same filters.
+    /// Subscribes and unsubscribes at random. This client's deliveries are not required, but the route changes must not
+    /// affect other sessions with the same filters.
     private func toggleSubscription(of client: VirtualClient, from filter: String?) {
         self.plan(in: 20...1_000) { [unowned self] in
             guard self.isBusy else { return }

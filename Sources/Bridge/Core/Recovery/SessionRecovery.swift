@@ -154,7 +154,8 @@ package struct SessionRecovery: Sendable {
             return peers.isPeerUnreachable || wasContested ? .all : .nothing
         }
         if local.isContested { return .all }
-        // After a takeover, both copies have the oldest messages under the same identifiers. After a restart they may not.
+        // If this node took the bridge over from another, both copies of the session have the oldest messages under the
+        // same identifiers. After a restart they may not.
         if peers.isPeerUnreachable, !peers.isTakeover { return .all }
         return peers.hasPeers || local.hasDropped ? .foreign : .nothing
     }

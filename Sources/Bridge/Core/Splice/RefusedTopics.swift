@@ -2,8 +2,8 @@ import NIOCore
 
 /// The topics on which messages keep closing the connection, so that not every one of them needs a `PoisonSearch`.
 ///
-/// A message may be at fault for its content, so a topic is withheld only after two, and not while others on it are
-/// accepted. They may also have been too large, so smaller ones are still sent.
+/// A single message may be refused for its content, so a topic is withheld only after two refusals, and not while other
+/// messages on it are accepted. The refused messages may have been too large, so smaller ones are still sent.
 struct RefusedTopics: Sendable {
     private struct Entry {
         var payloadBytesMin: Int
@@ -40,8 +40,8 @@ struct RefusedTopics: Sendable {
         self.entries[topic].map { payloadBytes >= $0.payloadBytesMin && now < $0.until } ?? false
     }
 
-    /// - Parameter isSearching: a search is in progress. The topic is then recorded as permitted, so that other
-    ///   messages on it do not get it withheld.
+    /// - Parameter isSearching: a `PoisonSearch` is in progress. The topic is then recorded as permitted, so that it is
+    ///   not withheld if other messages on it are refused.
     mutating func onAccepted(topic: [UInt8], isSearching: Bool, now: NIODeadline) {
         self.entries[topic] = nil
         // Forgetting old entries takes the lookups off the path of other messages again.

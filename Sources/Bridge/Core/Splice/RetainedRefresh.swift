@@ -67,7 +67,8 @@ struct RetainedRefresh {
             if view.retain { self.lastRetained = now }
         }
         guard view.retain, !self.granted.isEmpty, !view.payload.isEmpty else { return false }
-        // Each subscription brings its own copy. Patterns take buffers, and keep no pointer.
+        // The remote broker sends one copy of a retained message for each matching subscription. `matches` does not
+        // keep the pointer.
         let occurrences: Int = bytes.extracting(view.topic).withUnsafeBytes { topic in
             self.granted.count { $0.matches(topic) }
         }

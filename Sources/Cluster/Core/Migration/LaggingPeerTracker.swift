@@ -19,8 +19,8 @@ import NIOCore
 ///   │── cut ──────────────────────────────────────────────────▶│
 ///   │◀───────────────────────────────────────────── marker ────│  the peer's later messages are paused
 ///   │                             │◀───────────── marker ──────│
-///   │◀── rest ────────────────────│                               the session accepts the peer's messages
-///   │── rest stored ─────────────▶│
+///   │◀── residual ────────────────│                               the session accepts the peer's messages
+///   │── residualStored ──────────▶│
 /// ```
 ///
 /// Both ends must agree on the names and boot epochs of the lagging peers. `state` lists those whose markers the source

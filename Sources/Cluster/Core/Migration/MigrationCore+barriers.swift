@@ -7,9 +7,10 @@
 /// - A session that is migrating to this node receives the will with its state from the source. It keeps the order of
 ///   each node's messages, but not the order between nodes, so a message that the reconnected client publishes
 ///   elsewhere could overtake the will. The response waits until these migrations have finished.
-/// - A session for which the promoted replica is a lagging peer receives the will in a backlog from its source. The
-///   response waits for that backlog, and reports the wait in `wasLaggingPeer`. The session may have migrated again
-///   meanwhile, to a peer that has already responded, so the promoted replica then repeats the barrier.
+/// - A session that migrated here without the promoted replica's marker, which makes that a *lagging peer*
+///   (`LaggingPeerTracker`), receives the will in a backlog from its source. The response waits for that backlog, and
+///   reports the wait in `wasLaggingPeer`. The session may have migrated again meanwhile, to a peer that has already
+///   responded, so the promoted replica then repeats the barrier.
 extension MigrationCore {
     mutating func onBarrier(_ number: UInt64, from peer: String) {
         // Omit sessions that come from the promoted replica, and partial ones that it must complete. They may

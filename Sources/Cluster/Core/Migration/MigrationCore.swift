@@ -15,7 +15,7 @@ package import NIOCore
 /// ```text
 /// destination                   source                    every other node
 ///   │── claim ───────────────────▶│── (sent to all) ──────────▶│
-///   │◀───────────────────────────── answer: no session ────────│
+///   │◀───────────────────────────── response: no session ──────│
 ///   │◀── subscriptions ───────────│  the old connection is closed
 ///   │   (subscribes)              │
 ///   │── cut ─────────────────────▶│── (sent to all) ──────────▶│  "send your marker"
@@ -225,8 +225,8 @@ package struct MigrationCore: Sendable {
     /// The names of the promoted replicas, by primary.
     var promotedReplicas: [NodeID: String] = [:]
     var recentMigrations = RecentMigrations()
-    /// Sources store the backlogs of lagging peers in residual queues, and their replicas can be merged without
-    /// duplicates.
+    /// Whether the source of a migration stores the backlogs of lagging peers in residual queues. This requires
+    /// replication, whose message identities let a replica of such a queue be merged without duplicates.
     package var keepsResidualQueues: Bool = false
     /// The sessions that this node is offering to its peers; nil unless it is stopping.
     var offers: Offers?

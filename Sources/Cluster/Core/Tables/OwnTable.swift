@@ -13,7 +13,7 @@
 ///
 /// ```text
 /// this node                                  peer
-///   │◀──────── hello answer: table sequence 7 ──│
+///   │◀────── hello response: table sequence 7 ──│
 ///   │── delta: changes 8 and 9 ────────────────▶│  updates its broker's routes
 ///   │◀─────── acknowledgement: table sequence 9 │  the SUBACK for change 9 can be sent
 ///   │── heartbeat: sequence 9, digest ─────────▶│  compares them with its replica

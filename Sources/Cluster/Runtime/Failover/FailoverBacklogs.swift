@@ -4,15 +4,15 @@ import NIOCore
 
 /// Decides what happens to the messages that this node holds for absent members, once their sessions are elsewhere.
 ///
-/// When a member is declared dead, `LinkHub.absentPeers` keeps a `AbsentPeer` for it. Its `sender` is the *backlog*: the
-/// unacknowledged messages, and new ones for the member's persistent sessions, which the broker collects in its
-/// `outlet`. `AbsentPeerState` records who else has these messages. An entry with an `primary` belongs to a promoted
+/// When a member is declared dead, `LinkHub.absentPeers` keeps an `AbsentPeer` for it. Its `sender` is the *backlog*:
+/// the unacknowledged messages, and new ones for the member's persistent sessions, which the broker collects in its
+/// `outlet`. `AbsentPeerState` records who else has these messages. An entry with a `primary` belongs to a promoted
 /// replica instead of a member.
 ///
 /// Normally the member's promoted replica *inherits* the backlog (`FailoverCoordinator+promotedReplicas.swift`).
-/// Without proof of death, this node also keeps a copy. After the adoption that copy is *redundant*. It keeps growing,
-/// so that a member that was only partitioned receives its messages in order, but it excludes the adopted sessions'
-/// share groups, and no acknowledgement depends on it.
+/// Without proof of death, this node also keeps a copy. Once other nodes have taken over (*adopted*) the member's
+/// sessions, that copy is *redundant*. It keeps growing, so that a member that was only partitioned receives its
+/// messages in order, but it excludes the adopted sessions' share groups, and no acknowledgement depends on it.
 ///
 /// This type handles the backlogs that no promoted replica has received. They are *redirected*: the outbox routes a
 /// copy to all nodes, where only the member's former sessions accept it. Sessions drop duplicates by message identity,
@@ -111,7 +111,8 @@ final class FailoverBacklogs {
         }
     }
 
-    /// False once the primary and the replica's host are both back, and no member reports a replica of that process.
+    /// Whether a dead promoted replica may return. False once the primary and the replica's host are both back, and no
+    /// member reports a replica of that process.
     private func mayBePromotedAgain(_ promotedReplica: String, of primary: NodeID) -> Bool {
         let peers: [String] = self.hub.peers.values.filter(\.hasAnnouncedState).map(\.name)
         let present: [String] = peers + [self.hub.configuration.name]
@@ -125,7 +126,7 @@ final class FailoverBacklogs {
 
     // MARK: Redundant backlogs
 
-    /// Other nodes have adopted the member's sessions.
+    /// Marks the member's backlog as redundant, because other nodes have adopted its sessions.
     ///
     /// - Returns: the backlog's messages for the share groups of those sessions. Only one member may receive each.
     @discardableResult
@@ -206,7 +207,8 @@ final class FailoverBacklogs {
         self.missedDepartures[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnGracePeriod
     }
 
-    /// Includes transmitted QoS 2 records, which stay in the backlog of a member that is merely unreachable.
+    /// Reassigns the shares of members that are reported to have left. This includes transmitted QoS 2 records, which
+    /// stay in the backlog of a member that is merely unreachable.
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
         for (primary, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
@@ -227,8 +229,8 @@ final class FailoverBacklogs {
         }
     }
 
-    /// No promoted replica will take the backlog of a restarted member whose failover is over, or that no member has
-    /// a replica of.
+    /// Reassigns the shares in orphaned backlogs that no promoted replica will take: the restarted member's failover is
+    /// over, or no member has a replica of it.
     private func reassignSharesOfOrphans() {
         let core: FailoverCore = self.failover.core
         for (primary, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
@@ -278,8 +280,8 @@ final class FailoverBacklogs {
 extension FailoverBacklogs: Sendable {}
 
 extension AbsentPeer {
-    /// Routes for the groups whose members arrived too late to be replicated. They name no members, so that those on
-    /// any other node are preferred.
+    /// Routes for the share groups whose members subscribed too late to be in the replica. The routes have no member
+    /// count, so that members on any other node are preferred.
     var unreplicatedShares: [TableChange] {
         self.routes.filter { $0.isShared && self.replicatedGroups?.contains($0.filter) == false }.map {
             TableChange(filter: $0.filter, interest: $0.interest)

@@ -13,12 +13,12 @@ import Support
 ///
 /// ```text
 /// peers                    promoted replica               host
-///   │◀── stand-in ───────────────────────────────────────────│  on all current links, and on each new one
-///   │── the primary's backlog ───▶│                             its hello answer says where to resume
+///   │◀── promotedReplica ────────────────────────────────────│  on all current links, and on each new one
+///   │── the primary's backlog ───▶│                             its hello response says where to resume
 ///   │◀── wills, barrier ──────────│                             see `WillBarrierCore`
 ///   │── claims ──────────────────▶│                             as clients reconnect
 ///   │                             │── offers, outbox ───────▶│  the remaining sessions
-///   │◀── stand-in over ──────────────────────────────────────│  the failover is recorded, the replica deleted
+///   │◀── promotionEnded ─────────────────────────────────────│  the failover is recorded, the replica deleted
 /// ```
 ///
 /// The invariant: each acknowledged message is either in the replica or still in its sender's backlog. The replica

@@ -21,7 +21,7 @@ import Synchronization
 /// Each reply is applied in the same steps:
 ///
 /// 1. `prepare` combines the reply with any pages of the queue that preceded it. For a merge, it also finds out which
-///    deliveries the local session has in its tail.
+///    deliveries the local session has in its *tail*, the part of its queue that is only in storage.
 /// 2. If the local session is new, it adopts the first state. Every other state is merged into it (`QueueMerge`).
 /// 3. The result is stored, and only then is `ClaimReply.onTaken` called. The source keeps its session until that call,
 ///    so a failure in between leaves two copies, which are merged later.
@@ -83,8 +83,9 @@ extension SessionMigration {
             (session: session, connection: connection, request: request),
             eventLoop: self.shard.eventLoop
         )
-        // The journal submits nothing while a session is arriving, but a claim can wait for pages, which need the
-        // journal. A stored session has already added its early messages to the journal, so that wait can end now.
+        // The journal submits no writes while an arriving session has queued messages that it has not stored. A claim
+        // for a paged queue needs such writes, and could wait for ever. A session that is already stored has added
+        // those messages to the journal, so submissions can resume now.
         if session.state.storedNumber != 0 { self.shard.onArrivalStored(session) }
         claims.claim(
             SessionClaim(

@@ -10,7 +10,8 @@ import Synchronization
 /// *required* peer, one with a persistent session that receives the message at QoS 1 or 2, has confirmed it or the
 /// stored outbox has it. A retained message also waits for the other peers, which are *optional* (`PeerQuorum`).
 ///
-/// Waits are per tick rather than per message, and have two halves, because only the link shard knows the links:
+/// A *tick* is one pass of a shard's event loop (see `Shard`). Waits are per tick rather than per message, and have two
+/// halves, because only the link shard knows the links:
 ///
 /// - A `PeerPromise` belongs to the publishers' shard. All acknowledgements of a tick share it.
 /// - A `PeerWait` belongs to the link shard. It has an entry in the `PeerOutlet` of each awaited peer, with the

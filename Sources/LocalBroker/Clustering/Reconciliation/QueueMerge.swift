@@ -17,7 +17,8 @@ import Protocol
 /// Messages are compared by their *identity*, the `MessageID` that the publisher's node gave them. A message is *known*
 /// if the newer copy has it in its queue or its `DeliveryHistory`, or if this merge has already selected it. A message
 /// without an identity is described by its content and packet identifier, which different messages can share. Such a
-/// match counts only if the older copy is provisional, or both were first queued at the same time.
+/// match counts only if both messages were first queued at the same time, or if the older copy is *provisional*:
+/// recovered from a replica, and not resumed by a client since (`ProvisionalSession`).
 ///
 /// ## Algorithm
 ///
@@ -75,7 +76,8 @@ struct QueueMerge {
     private let queueTimes: [MessageID: UInt64]
     /// The packet identifiers that the other copy has carried over from an earlier merge.
     private let carried: PacketIDSet
-    /// The packet identifiers that the newer copy's queue uses; nil if its ranges do not separate it from the other copy.
+    /// The packet identifiers that the newer copy's queue uses. Nil if no identifier can be carried, because the two
+    /// copies may not have used separate ranges (`IdentifierRange`).
     private var taken: PacketIDSet?
     /// The newer copy's acknowledged deliveries without identities when the merge began. Later ones may stem from this
     /// merge.
@@ -197,7 +199,8 @@ struct QueueMerge {
         return true
     }
 
-    /// Gives a message that only the other copy may have sent the packet identifier that it had there.
+    /// If the newer copy has queued this message but cannot have sent it, renumbers it with the packet identifier under
+    /// which the older copy may have sent it. Returns whether it did.
     private mutating func renumberUnsent(_ id: MessageID, as packetID: UInt16, in own: inout SessionState) -> Bool {
         guard let current: UInt16 = self.queued[id], current != 0, own.ledger?.mayHaveSent(current) != true,
             !own.carriedIdentifiers.contains(current),

@@ -14,14 +14,14 @@ struct OffloadPolicyTests {
         }
     }
 
-    @Test("small writes are never segments and do not make a connection busy")
+    @Test("small writes are never compressed on another loop, and do not mark a connection as busy")
     func smallWrites() {
         let small = self.limits.segmentBytesMin - 1
         #expect(!self.segments(Array(repeating: (small, 0), count: 1_000) + [(small + 1, 0)]).contains(true))
         #expect(self.segments([(self.limits.busyBytes, 0), (small, 0), (small + 1, 0)]) == [true, false, true])
     }
 
-    @Test("enough bytes within one period make a connection busy until the end of the next")
+    @Test("a connection that writes enough bytes in one period counts as busy until the next period ends")
     func busy() {
         let half = self.limits.busyBytes / 2
         let large = self.limits.segmentBytesMin
@@ -53,7 +53,7 @@ struct OffloadPolicyTests {
         #expect(later.filter { $0 != 0 } == [2])
     }
 
-    @Test("stale results lengthen the pause in matching up to a limit, and a current one ends it")
+    @Test("parallel matching pauses for longer after each stale result, up to a limit, and resumes after a current one")
     func backoff() {
         var backoff = MatchBackoff()
         func skips(isCurrent: Bool) -> Int {

@@ -102,7 +102,7 @@ struct OffloadedLinkTests {
         try await pair.stop()
     }
 
-    @Test("QoS 0 messages that are still in jobs arrive when the sender stops", arguments: ["a", "b"])
+    @Test("QoS 0 messages that a worker is still processing arrive when the sender stops", arguments: ["a", "b"])
     func stopping(name: String) async throws {
         let pair = try await Pair(stalled: name)
         try await pair.publish(1..<200, qos: 0)

@@ -32,7 +32,10 @@ struct OrderedJobsTests {
         }
     }
 
-    @Test("entries fill the window until they are taken, even empty ones", arguments: [(0, 64), (262_144, 4)])
+    @Test(
+        "finished jobs count against the window until their results are taken, even empty ones",
+        arguments: [(0, 64), (262_144, 4)]
+    )
     func window(bytes: Int, count: Int) throws {
         try ManualWorkers.with { manual in
             let jobs = OrderedJobs<Int>(workers: manual.workers) {}
@@ -65,7 +68,7 @@ struct OrderedJobsTests {
         }
     }
 
-    @Test("an ending connection gets all results at once")
+    @Test("when offloading stops, the results of all pending jobs are available at once and in order")
     func ending() throws {
         try ManualWorkers.with { manual in
             let jobs = OrderedJobs<Int>(workers: manual.workers) { Issue.record("unexpected wake-up") }

@@ -9,7 +9,10 @@ struct DepartedSharesTests {
         [TableChange(filter: Array("$share/g/t".utf8), interest: interest, members: members)]
     }
 
-    @Test("only a persistent group keeps its route, and only if a table is stale", arguments: [false, true])
+    @Test(
+        "a departed share group keeps its route only if it is persistent and a subscription table is stale",
+        arguments: [false, true]
+    )
     func withdrawal(isStale: Bool) {
         for interest in [1, 5] as [UInt8] {
             var shares = DepartedShares(table: self.group(interest, members: 2))
@@ -19,7 +22,10 @@ struct DepartedSharesTests {
         }
     }
 
-    @Test("a route that outlasts a snapshot is released unless a member has returned", arguments: [false, true])
+    @Test(
+        "a share group's route that a snapshot omits is removed later, unless a member has returned",
+        arguments: [false, true]
+    )
     func snapshot(returns: Bool) {
         var shares = DepartedShares(table: self.group(5, members: 2))
         let retained = shares.routes(besides: []) { true }

@@ -8,7 +8,7 @@ import Testing
 /// Tests the link features that session migration needs: holding a peer's messages, and reporting members that will
 /// send nothing more.
 extension LinkShellTests {
-    @Test("a held peer's messages wait beyond the silence timeout, and then arrive once and in order")
+    @Test("messages from a paused peer wait beyond the idle timeout, and then arrive once and in order")
     func holds() async throws {
         let (a, b, proxy) = try await self.pair()
         try await b.run { _, hub in hub.hold("a") }

@@ -83,7 +83,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a turn has room for one part of a large table, not for two")
+    @Test("one turn of the link loop has the budget for one part of a large table snapshot, but not for two")
     func snapshotTurns() {
         let entries = (0..<100_000).map { TableChange(filter: Array("sensors/\($0)/state".utf8), interest: 1) }
         var cursor = SnapshotCursor(sequence: 1, digest: 0, entries: entries)

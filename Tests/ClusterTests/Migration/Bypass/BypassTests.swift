@@ -162,7 +162,7 @@ struct BypassTests {
         #expect(nodes.results[older] == .some(.superseded))
     }
 
-    @Test("a peer is awaited until it has listed its sessions", arguments: [false, true])
+    @Test("a frozen peer is bypassed only if it has finished listing its sessions", arguments: [false, true])
     func sessionList(isSent: Bool) {
         let nodes = Nodes()
         nodes.cores["c"]?.bypass.onListBegun(for: "a")

@@ -215,7 +215,7 @@ struct PagingTests {
         #expect(source.core.migratingCount == 1 && destination.core.migratingCount == 1)
     }
 
-    @Test("the source and a held claim wait for as long as a transfer without a client is alive")
+    @Test("the source and a deferred claim keep waiting while a transfer without a client sends keep-alives")
     func heldClaim() {
         var source = self.source(isTransfer: true)
         var third = PagingNode()
@@ -263,7 +263,7 @@ struct PagingTests {
         node.expect(.takeBack(self.key))
     }
 
-    @Test("inline queues share one budget per peer")
+    @Test("queues that migrate without paging share one byte budget per peer")
     func inlineBudget() {
         var node = PagingNode()
         node.receiveClaim(epoch: 8, from: "a")

@@ -28,7 +28,7 @@ struct ReplicaBacklogTests {
         )
     }
 
-    @Test("batches are confirmed from memory after a delay, then at once, and their sessions are known")
+    @Test("batches that wait too long for the disk are confirmed from memory, and their sessions can be looked up")
     func confirms() {
         var backlog = ReplicaBacklog()
         let first = backlog.add(self.batch(1), isOfCompleteReplica: true, now: self.start)

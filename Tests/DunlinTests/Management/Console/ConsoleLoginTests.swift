@@ -47,7 +47,7 @@ struct ConsoleLoginTests {
         for node in nodes { #expect((node["t", now: self.now] != nil) == (kinds.max() == 1)) }
     }
 
-    @Test("a logout that was forgotten for lack of room is not undone")
+    @Test("a console login stays closed even after its logout record is evicted from a full table")
     func forgottenLogout() {
         var sessions = ConsoleSessions()
         sessions.open("t", self.ann, now: self.now)

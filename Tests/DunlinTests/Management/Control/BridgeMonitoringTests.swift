@@ -36,14 +36,14 @@ struct BridgeMonitoringTests {
         #expect(survey.differences.isEmpty)
     }
 
-    @Test("a bridge that no node runs is connecting at the node with its session")
+    @Test("a bridge that no node runs is listed as connecting on the node that has its session")
     func withoutRunner() throws {
         let survey = try self.survey(self.item("a", .standby), self.item("b", .standby, queued: 1))
         let item = try #require(survey.list.items.first)
         #expect(item.node == "b" && item.state == .connecting && item.error != nil)
     }
 
-    @Test("an orphan passes the check, and the list explains how to remove it")
+    @Test("an orphaned bridge session passes the check, and the list explains how to remove it")
     func orphan() throws {
         let survey = try self.survey(self.item("a", .orphaned), peers: [])
         #expect(survey.differences.isEmpty)

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Per-peer change feed")
 struct PeerChangeFeedTests {
-    @Test("a final value reaches current peers, and a restarted peer gets only the list and the extra entries")
+    @Test("an entry's final value reaches current peers, and a restarted peer gets only open and added entries")
     func finalValue() {
         var feed = PeerChangeFeed<Int, String>(pageSize: 10)
         feed.restart(for: "a")

@@ -10,7 +10,7 @@ struct PeerResultTests {
         PeerResult(PeerResponse(name: node, outcome: .response(ByteBuffer(bytes: line))))
     }
 
-    @Test("each peer either has a response or is missing for the matching reason")
+    @Test("peer results are split into responses and missing nodes, each with its reason")
     func reasons() async {
         var router = ControlRouter(release: "test")
         let unsupported = await router.respond(BacklogRequest(name: "known").encodedLine())

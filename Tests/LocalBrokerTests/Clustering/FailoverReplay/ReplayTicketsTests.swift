@@ -25,7 +25,7 @@ struct ReplayTicketsTests {
         #expect(starts == [nil, 4_900, nil])
     }
 
-    @Test("clients with new IDs get one replay for each interrupted connection, and take none from its owner")
+    @Test("clients with new IDs get one replay per interrupted connection, and the original client still gets its own")
     mutating func aliases() {
         for identity: UInt64 in [1, 2] { self.tickets.add(self.subscriber(identity, aliases: [70])) }
         let late = self.take(3, aliases: [70], earliest: 6_000)

@@ -14,7 +14,10 @@ extension CutoverTests {
         #expect(read?.isResidualQueue == isResidualQueue)
     }
 
-    @Test("a residual queue yields to an adopted session, even after loading and migration", arguments: [false, true])
+    @Test(
+        "a residual queue loses a merge against an adopted session, even after encoding and decoding",
+        arguments: [false, true]
+    )
     func residualQueueYields(isPostponed: Bool) {
         let home = SessionHome(node: 1, number: 2)
         let mark = ProvisionalSession(original: home, expiryPostponedSeconds: 3_600, isResidualQueue: true)

@@ -79,7 +79,10 @@ struct RoutedBatchTests {
         return deliveries.map { $0.sorted { $0.qos < $1.qos } }
     }
 
-    @Test("clients receive the same as when the link loop matches", arguments: 1...TestEnvironment.scaled(2, full: 20))
+    @Test(
+        "clients receive the same messages whether a batch is matched in advance or on the link loop",
+        arguments: 1...TestEnvironment.scaled(2, full: 20)
+    )
     func sameDeliveries(seed: Int) async throws {
         let direct = try await self.deliveries(seed: UInt64(seed), isRouted: false)
         #expect(direct.joined().count > 30)

@@ -110,7 +110,10 @@ struct SharePeerTests {
         }
     }
 
-    @Test("a second copy of a QoS 2 job is dropped only while the first is in flight", arguments: [false, true])
+    @Test(
+        "a duplicate of a share group's QoS 2 message is dropped only while the original is in flight",
+        arguments: [false, true]
+    )
     func secondCopy(isFirstClosed: Bool) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

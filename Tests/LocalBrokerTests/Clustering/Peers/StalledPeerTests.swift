@@ -33,7 +33,9 @@ struct StalledPeerTests {
         }
     }
 
-    @Test("a peer's write counts as the second copy, but only of earlier messages without persistent subscribers")
+    @Test(
+        "a retained message is acknowledged once a peer has written it, unless a persistent subscriber there needs it"
+    )
     func written() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -55,7 +57,7 @@ struct StalledPeerTests {
         }
     }
 
-    @Test("a confirmation that precedes the wait counts as the second copy")
+    @Test("a retained message does not wait for a stalled peer if another peer confirmed it before the wait began")
     func earlyConfirmation() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let healthy = try await broker.attachPeer("b", confirms: false)
@@ -70,7 +72,11 @@ struct StalledPeerTests {
         }
     }
 
-    @Test("only a separate node's confirmation replaces a stalled peer's", arguments: [false, true], [false, true])
+    @Test(
+        "a stalled peer is no longer awaited only if a separate node has confirmed the message",
+        arguments: [false, true],
+        [false, true]
+    )
     func secondCopy(isConfirmed: Bool, isCopy: Bool) {
         var quorum = PeerQuorum()
         quorum.add(.optional)

@@ -32,7 +32,7 @@ struct DeliveryHistoryAgingTests {
         }
     }
 
-    @Test("a disturbance restarts the wait, and queued messages prolong it")
+    @Test("a cluster fault restarts the expiry of a delivery history, and queued messages postpone it")
     func postponed() {
         var aging = DeliveryHistoryAging()
         let history = self.deliveries(0..<100)

@@ -14,7 +14,7 @@ struct DeliveryHistoryTests {
 
     private func id(_ sequence: UInt64) -> MessageID { MessageID(stream: 1, sequence: sequence) }
 
-    @Test("interleaved chains stay separate when the ring wraps, and expire at the second aging")
+    @Test("sessions' recent acknowledgements stay separate when their ring buffer wraps, and expire when aged twice")
     func ring() {
         var ring = RecentAcknowledgements()
         let overwritten: UInt64 = ring.append(self.id(0), after: 0)
@@ -33,7 +33,7 @@ struct DeliveryHistoryTests {
         #expect(ring.chain(endingAt: last) == [self.id(7)])
     }
 
-    @Test("a small ring keeps all unexpired entries when it has to grow after wrapping")
+    @Test("the ring buffer of recent acknowledgements keeps all unexpired entries when it grows after wrapping")
     func growth() {
         var ring = RecentAcknowledgements()
         var head: UInt64 = 0
@@ -47,7 +47,11 @@ struct DeliveryHistoryTests {
         }
     }
 
-    @Test("a record's identity is found whatever precedes it", arguments: [0, 9] as [UInt64], [false, true])
+    @Test(
+        "a record's identity is read correctly with and without an expiry field",
+        arguments: [0, 9] as [UInt64],
+        [false, true]
+    )
     func identity(expiry: UInt64, hasIdentity: Bool) {
         let expected: MessageID = hasIdentity ? self.id(5) : .absent
         var record = ByteBuffer()
@@ -90,7 +94,7 @@ struct DeliveryHistoryTests {
         #expect(history.all == model)
     }
 
-    @Test("malformed rows, orphans and another client's rows are unused")
+    @Test("stored history rows are ignored if they are malformed, have no session or belong to another client")
     func invalidRows() {
         var runs = NumberRuns()
         runs.insert(self.id(1))
@@ -131,7 +135,7 @@ struct DeliveryHistoryTests {
         #expect(history.all.runCount == 3)
     }
 
-    @Test("recording collects recent acknowledgements, and the history outlasts the ledger")
+    @Test("a session's history includes its recent acknowledgements, and expires later than its ledger")
     func lifetime() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         try broker.connect("a", expiry: 600).breakOff()

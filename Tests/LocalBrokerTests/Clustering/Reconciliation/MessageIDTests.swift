@@ -19,7 +19,11 @@ struct MessageIDTests {
         return bytes
     }
 
-    @Test("an identity is separated from any origin", arguments: 0..<3, [false, true])
+    @Test(
+        "a record's message identity and origin are read back separately, whatever form the origin has",
+        arguments: 0..<3,
+        [false, true]
+    )
     func origins(shape: Int, hasPublisher: Bool) {
         var origin = ByteBuffer()
         // This prefix is as long as an identity.

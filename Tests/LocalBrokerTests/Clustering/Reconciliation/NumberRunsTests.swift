@@ -48,7 +48,7 @@ struct NumberRunsTests {
         }
     }
 
-    @Test("trimming keeps both ends and adds no number")
+    @Test("trimming a set of ranges keeps the lowest and highest ones, and adds no number")
     func trim() {
         var runs = NumberRuns()
         var ends = NumberRuns()

@@ -64,7 +64,7 @@ struct QueueMergeTests {
         #expect(own.owedReleases.all == [2])
     }
 
-    @Test("only inherited messages are superseded, despite wrapped identifiers, gaps and dropped messages")
+    @Test("a merge skips only messages that came from an outdated replica, despite wrapped identifiers and gaps")
     func inherited() {
         let home = SessionHome(node: 7, number: 3)
         var other = SessionState()

@@ -40,7 +40,7 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
-    @Test("a merged subscription has had only the QoS 2 messages since its copy arrived")
+    @Test("a subscription that a merge adds counts as having received only QoS 2 messages since its copy arrived")
     func subscriptionStarts() {
         let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
         let added = FilterKey(Array("b".utf8))
@@ -56,7 +56,7 @@ struct SessionMergeTests {
         #expect(own.subscriptionStarts.precede(message: 6, matching: [added]))
     }
 
-    @Test("a queue that is restored wholly in the tail may have been sent, despite a gap in its identifiers")
+    @Test("messages that are restored only in storage count as possibly sent, despite a gap in their identifiers")
     func restoredTail() {
         var log = SessionQueue()
         for id: UInt16 in [10, 20] {
@@ -109,7 +109,10 @@ struct SessionMergeTests {
         #expect(self.sequences(added) == [1])
     }
 
-    @Test("equal messages without identities are duplicates only in a replica", arguments: [false, true])
+    @Test(
+        "a merge treats equal messages without identities as duplicates only if one copy came from a replica",
+        arguments: [false, true]
+    )
     func withoutIdentities(isReplica: Bool) {
         var own: SessionState = self.state([0], stream: 0)
         var other: SessionState = own
@@ -201,7 +204,7 @@ struct SessionMergeTests {
 
     // MARK: Ledgers
 
-    @Test("a ledger is bounded, keeps its first and last homes, and ignores an older copy's unsubscriptions")
+    @Test("a ledger is bounded, keeps the session's first and last nodes, and ignores an older copy's unsubscriptions")
     func bounds() {
         var older = SessionLedger()
         for number in UInt64(1)...300 {
@@ -220,7 +223,7 @@ struct SessionMergeTests {
     }
 
     @Test(
-        "a ledger is retired by two consecutive healthy sweeps, once its queued messages are finished",
+        "a ledger is deleted after two consecutive checks find the cluster healthy, once the queue is empty",
         arguments: [false, true]
     )
     func sweeps(hasMessage: Bool) throws {
@@ -302,7 +305,7 @@ struct SessionMergeTests {
 
     // MARK: Original sessions
 
-    @Test("an ended session outranks the death of its node, until the record ages out")
+    @Test("an original session is reported as ended even if its node is dead, until that record expires")
     func originals() {
         var here = OriginalSessions()
         var peer = OriginalSessions()

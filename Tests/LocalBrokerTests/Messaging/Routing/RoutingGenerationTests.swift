@@ -12,7 +12,7 @@ struct RoutingGenerationTests {
         return reader.sessionGeneration
     }
 
-    @Test("changes to sessions start a generation, and changes to peers do not")
+    @Test("a change to a session's routes advances the table's generation, and a change to a peer's does not")
     func changes() {
         let reader = self.table.reader(0)
         let steps: [([RouteOperation], UInt64)] = [

@@ -21,7 +21,7 @@ struct ConnectionPartTests {
         #expect(second == nil && !pending.isEmpty)
     }
 
-    @Test("only the next identifier with the same promise shares an entry")
+    @Test("pending acknowledgements share an entry only if they are consecutive and wait for the same write")
     func sharing() {
         let promise = StoragePromise()
         var pending = PendingAcknowledgements()
@@ -34,7 +34,7 @@ struct ConnectionPartTests {
         #expect(results == [false, false, false, true, true])
     }
 
-    @Test("a later check needs no second timer, and is not due when the first one fires")
+    @Test("a later deadline schedules no second timer, and is not due when the first timer fires")
     func timer() {
         var timer = ConnectionTimer(now: self.start)
         var scheduled: [NIODeadline] = []

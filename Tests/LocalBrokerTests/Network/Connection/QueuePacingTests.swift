@@ -32,19 +32,19 @@ struct QueuePacingTests {
         }
     }
 
-    @Test("publishers wait through a pause, stop waiting for a stuck client, and wait again when it resumes")
+    @Test("publishers wait while a subscriber pauses briefly, but not while it is stuck")
     func pauses() {
         #expect(self.waits(rates: [150, 150, 0, 0, 150]).allSatisfy { $0 })
         #expect(self.waits(rates: [150, 0, 0, 0, 0, 0, 0, 150]).suffix(2) == [false, true])
     }
 
-    @Test("a very slow client and a shrinking backlog delay nobody")
+    @Test("publishers are not paused for a very slow subscriber or for a shrinking backlog")
     func needless() {
         #expect(self.waits(rates: [20, 20, 20, 20]).suffix(2) == [false, false])
         #expect(self.waits(rates: [4_500, 4_500], isBacklog: true) == [false, false])
     }
 
-    @Test("only a publisher above the minimum rate is stalled", arguments: [10, 5])
+    @Test("backpressure from a filling queue applies only to publishers above the minimum rate", arguments: [10, 5])
     func floor(interval: Int) {
         var floor = PublisherFloor()
         let delays = (0..<1_000).map { number in

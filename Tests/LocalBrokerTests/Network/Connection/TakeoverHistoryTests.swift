@@ -9,7 +9,7 @@ struct TakeoverHistoryTests {
         history.record(.takenOver, of: ClientID(text: id), now: NIODeadline.uptimeNanoseconds(0) + .seconds(second))
     }
 
-    @Test("summaries come at growing intervals, and a quiet period ends the series")
+    @Test("repeated takeovers are summarized at growing intervals, until a quiet period")
     func intervals() {
         var history = TakeoverHistory()
         var reports: [TakeoverHistory.Report] = []

@@ -232,7 +232,7 @@ struct ProxyHeaderTests {
         }
     }
 
-    @Test("a header comes before TLS and before WebSocket", arguments: [false, true])
+    @Test("a PROXY header is read before the TLS handshake and the WebSocket upgrade", arguments: [false, true])
     func below(isWebSocket: Bool) async throws {
         try await TestCertificates.run { certificates in
             let configuration = Self.configuration {

@@ -32,7 +32,11 @@ struct StatusHistoryTests {
         #expect(points.last == expected)
     }
 
-    @Test("bounded memory covers the whole range", arguments: HistoryRange.allCases, [0.25, 1, 1.125])
+    @Test(
+        "a time series covers its whole range with a bounded number of points",
+        arguments: HistoryRange.allCases,
+        [0.25, 1, 1.125]
+    )
     func bounded(range: HistoryRange, intervalsPerSample: Double) {
         let interval = Double(range.intervalSeconds)
         let step = interval * intervalsPerSample

@@ -8,7 +8,7 @@ struct DowntimeTests {
     private let day: UInt64 = 86_400_000
     private let brief: UInt64 = 300_000
 
-    @Test("sessions age only after the date has been stable for a while and no peer contradicts it")
+    @Test("downtime counts towards session expiry only once the date is stable and no peer contradicts it")
     func confirmation() {
         let date = self.last + 400 * self.day
         var downtime = Downtime(lastDate: self.last, date: date)
@@ -24,7 +24,10 @@ struct DowntimeTests {
         )
     }
 
-    @Test("a correction counts only on the first day", arguments: [false, true])
+    @Test(
+        "a correction of the system date counts as downtime only on the first day after the start",
+        arguments: [false, true]
+    )
     func correction(isLate: Bool) {
         var downtime = Downtime(lastDate: self.last, date: 0)
         let elapsed = isLate ? 2 * self.day : 1_000
@@ -33,7 +36,7 @@ struct DowntimeTests {
         #expect(increase.messages == increase.sessions)
     }
 
-    @Test("no downtime is measured from a date that was behind")
+    @Test("no downtime is derived from a stored date that was known to be too early")
     func doubtfulDate() {
         let behind = self.last - 30 * self.day
         let stored = [

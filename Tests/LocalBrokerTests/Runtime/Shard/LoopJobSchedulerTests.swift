@@ -35,7 +35,7 @@ struct LoopJobSchedulerTests {
         #expect(second.steps == [50, 100])
     }
 
-    @Test("a task that arrives during a turn does not use up the pause")
+    @Test("the pause between two turns of background jobs starts after the loop's other tasks have run")
     func pauseAfterOtherTasks() async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let scheduler = LoopJobScheduler(loop: loop)

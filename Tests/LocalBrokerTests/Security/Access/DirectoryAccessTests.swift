@@ -135,7 +135,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a name never falls through to a later source")
+    @Test("a user that one credential source knows is never checked against a later source")
     func order() async throws {
         try await self.run { configuration, files in
             let hash = TestFiles.hash("file")
@@ -356,7 +356,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a promoted replica follows its host's deletions and roles")
+    @Test("a promoted replica applies the user deletions and roles that its host knows")
     func promotedReplica() async throws {
         try await self.run { broker in
             try await broker.change(.user("carol"), .deleteUser(name: "carol"), .user("carol"))

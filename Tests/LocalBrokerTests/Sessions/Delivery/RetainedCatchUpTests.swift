@@ -141,7 +141,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("a restated value does not suppress another payload with the same topic and timestamp")
+    @Test("redelivering a retained value does not suppress another payload with the same topic and timestamp")
     func equalTimestamps() throws {
         let bench = try Bench()
         bench.repair("b", counter: 2)
@@ -213,7 +213,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("nothing follows a queued message if the store catches up")
+    @Test("a recovered queued message is not delivered again when the retained store catches up")
     func lateStore() throws {
         let bench = try Bench()
         bench.publish("old", counter: 2)
@@ -223,7 +223,7 @@ struct RetainedCatchUpTests {
         try bench.expect([], afterSeconds: 20)
     }
 
-    @Test("the store waits while an unreachable member may have the original message")
+    @Test("the retained store adopts a queued message only once no member is unreachable")
     func unreachableMember() throws {
         let bench = try Bench()
         bench.shard.shared.reconciliation.hasUnreachableMembers.store(true, ordering: .relaxed)

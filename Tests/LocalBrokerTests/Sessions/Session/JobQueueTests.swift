@@ -54,7 +54,7 @@ struct JobQueueTests {
         #expect(sent.allSatisfy { (8_193...12_287).contains($0) && log.find($0) != nil })
     }
 
-    @Test("a message waits while an earlier one has its identifier")
+    @Test("a queued message is not sent while an earlier one with the same packet identifier is in flight")
     func gap() {
         var log = SessionQueue()
         self.append(1, to: &log)

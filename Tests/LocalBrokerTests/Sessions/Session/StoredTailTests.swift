@@ -311,7 +311,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("the jobs in storage go to another member when their session ends")
+    @Test("share group messages that are only in storage go to another member when their session ends")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

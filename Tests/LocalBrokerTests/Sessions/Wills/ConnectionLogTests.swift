@@ -11,7 +11,7 @@ struct ConnectionLogTests {
         AcceptedConnection(client: client, epoch: epoch)
     }
 
-    @Test("pages contain each client's latest connection, and an echo adds nothing")
+    @Test("pages of the connection log have each client's latest connection, and a repeated entry adds nothing")
     func pages() {
         var log = ConnectionLog()
         let all = [self.connection(1, 10), self.connection(2, 20), self.connection(1, 30), self.connection(3, 40)]
@@ -37,7 +37,7 @@ struct ConnectionLogTests {
         #expect(clients == [1, 4, 5])
     }
 
-    @Test("a connection waits for a will in transit, and only one that outlives it keeps its will")
+    @Test("a new connection waits for a will in transit, and the old one keeps its will only if it was active later")
     func registry() {
         let registry = WillRegistry()
         let old = self.connection(1, 10)
@@ -52,7 +52,7 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 23)
     }
 
-    @Test("an open connection refutes its presumed wills, keeps its own, and learns of a delivery")
+    @Test("an open connection rejects wills that peers presume for it, keeps its real will, and learns of a delivery")
     func refutes() throws {
         let registry = WillRegistry()
         let open = self.connection(1, 10)
@@ -72,7 +72,7 @@ struct ConnectionLogTests {
         #expect(registry.admit(registry.close(open, lastReadSeconds: 0), isOwn: true, nowSeconds: 0))
     }
 
-    @Test("an open connection that outlives a higher epoch is announced as the latest")
+    @Test("a connection that is still active after a newer one was announced is announced again with a higher epoch")
     func renewal() {
         let registry = WillRegistry()
         let own = self.connection(1, 10)
@@ -87,7 +87,7 @@ struct ConnectionLogTests {
         #expect(registry.contestedClients.isEmpty)
     }
 
-    @Test("a merged queue drops a will for a later connection, but not for its own presumption")
+    @Test("a merged queue drops a will if its client has reconnected, but not because a peer presumed the same will")
     func presumedElsewhere() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let shard = broker.shards[0]

@@ -73,7 +73,8 @@ package struct BypassCore: Sendable {
         return self.respond(to: peer)
     }
 
-    /// The peer's link is closed with it, so the peer sends another query if it returns.
+    /// Drops the peer's state and the bypasses that involve it. Its link is closed too, so it sends a new query if it
+    /// returns.
     mutating func onPeerAbsent(_ peer: String) {
         let pendingLists: Int = self.peers.removeValue(forKey: peer)?.pendingLists ?? 0
         if pendingLists > 0 { self.peers[peer] = Peer(pendingLists: pendingLists) }

@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// The source's side of a paged transfer, which is the `paging` phase of a `OutgoingMigration`.
+/// The source's side of a paged transfer, which is the `paging` phase of an `OutgoingMigration`.
 extension MigrationCore {
     /// Decides whether a fenced session's queue moves inline, and if so counts it until the migration ends.
     package mutating func admitsInline(_ key: ClaimKey, queuedBytes: Int) -> Bool {

@@ -139,8 +139,9 @@ final class ReplicationShell {
         let tags: [String: String] = self.tags[process.name] ?? [:]
         let epoch: UInt64? = tags[ReplicaConfiguration.lastBootEpochTag].flatMap { UInt64($0) }
         let stored: UInt64? = tags[ReplicaConfiguration.lastBatchTag].flatMap { UInt64($0) }
-        // An older directory has returned, such as a volume that was not mounted at the last start. The process in
-        // between counted its batches from 0, so their numbers say nothing.
+        // A lower epoch means that the member has started from an older data directory, such as a volume that was not
+        // mounted at its previous start. The process in between numbered its batches from 0, so the batch numbers
+        // cannot be compared.
         return epoch ?? .max < process.epoch || stored ?? .max < batch
     }
 

@@ -7,8 +7,9 @@ import Synchronization
 /// Stores the replicas of one primary. A dedicated task runs the operations in submission order, off the event loops.
 ///
 /// `HostedReplicas` submits the operations from the link loop, and `ReplicaSet` describes replication as a whole. The
-/// task owns an `ReplicaGenerations`, which has up to two replicas: the newest generation and, while that is being filled, the
-/// previous complete one. A rebuild thus never leaves the primary without a replica to promote.
+/// task owns a `ReplicaGenerations`. Each rebuild of a replica from scratch is a new *generation*, and up to two exist:
+/// the newest and, while that is being filled, the previous complete one. A rebuild thus never leaves the primary
+/// without a replica to promote.
 ///
 /// The link loop must not wait for the disk, so the task publishes a summary after each operation (`status` and the
 /// `complete…` properties). It publishes the complete replica before it reports a batch as applied, because the primary
