@@ -87,7 +87,7 @@ struct BridgePlacementTests {
         }
     }
 
-    @Test("an ineligible node neither starts nor probes")
+    @Test("a node that may not run a bridge neither starts it nor probes the remote broker")
     func ineligible() {
         var node = PlacementDriver(own: PlacementReport())
         node.expect(nil, after: 100, [:])
@@ -102,7 +102,10 @@ struct BridgePlacementTests {
         node.expect(.start, after: 0, [:])
     }
 
-    @Test("an unresponsive node's report expires after a minute, or when that node restarts", arguments: [false, true])
+    @Test(
+        "a standby starts the bridge once the active node has been unresponsive for a minute, or has restarted",
+        arguments: [false, true]
+    )
     func outdatedReport(restarts: Bool) {
         var node = PlacementDriver()
         node.poll(["a": .active])
@@ -149,7 +152,7 @@ struct BridgePlacementTests {
         node.expect(nil, after: 7, ["a": .failing(30)])
     }
 
-    @Test("the active node retries once when a standby reaches the remote")
+    @Test("a failing bridge retries once when a standby node reports that it can reach the remote broker")
     func retry() {
         var node = PlacementDriver(own: .failing(40))
         let standby = PlacementReport.standby.with { $0.reachesRemote = true }
@@ -157,7 +160,7 @@ struct BridgePlacementTests {
         node.expect(nil, after: 10, ["a": standby])
     }
 
-    @Test("of two nodes that stay attached, the later by name yields; a migration in progress does not count")
+    @Test("if two nodes keep running a bridge, the later by name yields, but not during a session migration")
     func duplicates() {
         var node = PlacementDriver(own: .active)
         node.expect(nil, after: 100, ["z": .active])

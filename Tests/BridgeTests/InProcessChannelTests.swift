@@ -58,7 +58,7 @@ struct InProcessChannelTests {
         #expect(first == nil && second == nil)
     }
 
-    @Test("only flushed bytes arrive, in a later task and in one read")
+    @Test("an in-process channel delivers only flushed bytes, in a later task and in one read")
     func delivery() throws {
         try self.withPair { a, b, loop in
             a.send("1")
@@ -73,7 +73,7 @@ struct InProcessChannelTests {
         }
     }
 
-    @Test("a buffer that the reader keeps is not overwritten")
+    @Test("an in-process channel does not overwrite a buffer that its reader keeps")
     func keptBuffers() throws {
         try self.withPair { a, b, loop in
             var kept: [ByteBuffer] = []
@@ -102,7 +102,7 @@ struct InProcessChannelTests {
         }
     }
 
-    @Test("without autoRead, each read() delivers once")
+    @Test("without autoRead, an in-process channel delivers once for each call of read()")
     func manualReads() throws {
         try self.withPair { a, b, loop in
             a.send("1")
@@ -117,7 +117,7 @@ struct InProcessChannelTests {
         }
     }
 
-    @Test("a writer is unwritable until the peer reads")
+    @Test("an in-process channel above its high-water mark is unwritable until its peer reads")
     func backpressure() throws {
         try self.withPair { a, b, loop in
             try a.channel.syncOptions?.setOption(.writeBufferWaterMark, value: .init(low: 2, high: 4))
@@ -135,7 +135,10 @@ struct InProcessChannelTests {
         }
     }
 
-    @Test("a paused peer reads the flushed bytes before it closes", arguments: [CloseMode.all, .output])
+    @Test(
+        "when an in-process channel closes, its paused peer still receives the flushed bytes",
+        arguments: [CloseMode.all, .output]
+    )
     func close(mode: CloseMode) throws {
         try self.withPair { a, b, loop in
             try b.setAutoRead(false)

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("What a node knows about other users of a bridge's remote session")
 struct PeerActivityTrackerTests {
-    @Test("members that may not run the bridge do not count")
+    @Test("a member that may not run the bridge does not count as a rival for its remote session")
     func excluded() {
         var node = PlacementDriver()
         node.poll(["excluded": PlacementReport()])
@@ -33,7 +33,10 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity.isPeerUnreachable)
     }
 
-    @Test("a partition lasts until the member returns or is forgotten", arguments: [false, true])
+    @Test(
+        "a bridge treats its remote session as contested until an unreachable member returns or is forgotten",
+        arguments: [false, true]
+    )
     func partition(returns: Bool) {
         var node = PlacementDriver(own: .active)
         node.poll(["a": .standby])
@@ -50,7 +53,10 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity == PeerActivity(hasPeers: true, lastContested: end))
     }
 
-    @Test("members that are remembered from before a restart count as peers", arguments: [false, true])
+    @Test(
+        "members that are remembered from before a restart count as possible users of a bridge's remote session",
+        arguments: [false, true]
+    )
     func stored(hasLeft: Bool) {
         var node = PlacementDriver(absences: .init(unreachable: hasLeft ? [] : ["a"], stored: ["a"]))
         node.poll([:])

@@ -159,7 +159,10 @@ struct PlacementModelTests {
         #expect(model.starts == starts)
     }
 
-    @Test("the bridge starts at the session's holder, and stays there through an outage", arguments: UInt64(0)..<6)
+    @Test(
+        "a bridge starts on the node that has its session, and stays there through an outage",
+        arguments: UInt64(0)..<6
+    )
     func staysWithItsQueue(seed: UInt64) {
         var model = PlacementModel(seed: seed)
         let holder = model.nodes.count - 1
@@ -172,7 +175,10 @@ struct PlacementModelTests {
         #expect(model.starts == 1)
     }
 
-    @Test("each side of a partition runs the bridge, and a survivor succeeds a dead node", arguments: UInt64(0)..<6)
+    @Test(
+        "each side of a network partition runs the bridge, and a surviving node takes it over from a dead one",
+        arguments: UInt64(0)..<6
+    )
     func failover(seed: UInt64) throws {
         var model = PlacementModel(seed: seed)
         model.run(seconds: 10)

@@ -15,7 +15,7 @@ final class RefusedTopicsTests {
         self.topics.withholds(topic: [topic], payloadBytes: bytes, now: .distantPast + .seconds(seconds))
     }
 
-    @Test("a topic is paused after two of its messages close the connection, but smaller messages are still sent")
+    @Test("a bridge pauses a topic after two of its messages close the connection, but still sends smaller ones")
     func pauses() {
         self.identify()
         #expect(!self.withholds())

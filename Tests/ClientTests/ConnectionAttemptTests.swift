@@ -7,7 +7,10 @@ import Testing
 
 @Suite("Connection attempts")
 struct ConnectionAttemptTests {
-    @Test("a server that never responds causes a timeout", arguments: [ServerAddress.Transport.tcp, .tls, .webSocket])
+    @Test(
+        "the client times out if the server accepts its connection but never responds",
+        arguments: [ServerAddress.Transport.tcp, .tls, .webSocket]
+    )
     func timeout(transport: ServerAddress.Transport) async throws {
         let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .bind(host: "127.0.0.1", port: 0).get()
@@ -21,7 +24,7 @@ struct ConnectionAttemptTests {
         #expect(error?.description.contains("timed out") == true)
     }
 
-    @Test("endless redirects are followed with pauses", arguments: [1, 2, 1000])
+    @Test("the client pauses between connection attempts if servers redirect it endlessly", arguments: [1, 2, 1000])
     func redirects(hosts: Int) {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(["mqtt://host0"], Reconnect())

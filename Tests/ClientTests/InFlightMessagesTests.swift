@@ -31,7 +31,7 @@ struct InFlightMessagesTests {
         #expect(messages.sentCount == 0)
     }
 
-    @Test("identifiers that were stored after a wraparound are found and skipped")
+    @Test("a client that restores messages in flight after an identifier wraparound does not reuse their identifiers")
     func restored() {
         let stored: [UInt16] = [1, 3, 2]
         var messages = InFlightMessages()

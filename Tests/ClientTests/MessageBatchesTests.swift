@@ -13,7 +13,7 @@ struct MessageBatchesTests {
     }
 
     @Test(
-        "messages keep their order and count through any mix of appending, dropping and popping",
+        "a client's message batches keep their order and count through random appends, drops and pops",
         arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...20)
     )
     func order(seed: UInt64) {

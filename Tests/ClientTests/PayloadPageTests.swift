@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Payloads that share a buffer")
 struct PayloadPageTests {
-    @Test("each message gets its own payload, in a shared buffer of bounded size")
+    @Test("received messages that share a buffer each get their own payload, and the buffer's size is bounded")
     func pages() {
         var page = PayloadPage()
         var received = MessageBatches()
@@ -30,7 +30,7 @@ struct PayloadPageTests {
         #expect(count == 2)
     }
 
-    @Test("a single small payload does not occupy a whole page")
+    @Test("a single small payload that the client receives does not hold on to a whole buffer page")
     func single() {
         var page = PayloadPage()
         _ = [1, 2, 3 as UInt8].withUnsafeBufferPointer { page.add(UnsafeRawBufferPointer($0), of: 0) }

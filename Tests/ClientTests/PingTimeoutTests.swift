@@ -25,7 +25,7 @@ struct PingTimeoutTests {
         #expect(self.expiry { min($0, 20) * 1000 } == 31)
     }
 
-    @Test("bytes that follow PINGREQ do not extend the timeout")
+    @Test("bytes that the client sends after PINGREQ do not extend its ping timeout")
     func laterBytes() {
         #expect(self.expiry(ahead: 0) { $0 * 1000 } == 11)
     }

@@ -36,7 +36,10 @@ struct ReleasedQueueTests {
         ]
     }
 
-    @Test("everything that a release stored is read back", arguments: try TemporaryDirectory.names(Self.folder))
+    @Test(
+        "a client's disk queue that a released version wrote is read back completely",
+        arguments: try TemporaryDirectory.names(Self.folder)
+    )
     func released(version: String) async throws {
         try await TemporaryDirectory.with { directory in
             try FileManager.default.copyItem(atPath: "\(Self.folder)/\(version)", toPath: "\(directory)/queue")
@@ -44,7 +47,7 @@ struct ReleasedQueueTests {
         }
     }
 
-    @Test("everything that this build stores is read back", .enabled(if: TestEnvironment.isFull))
+    @Test("a client's disk queue that this build writes is read back completely", .enabled(if: TestEnvironment.isFull))
     func current() async throws {
         try await TemporaryDirectory.with { directory in
             try await Self.write(directory)

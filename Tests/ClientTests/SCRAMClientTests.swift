@@ -9,7 +9,7 @@ struct SCRAMClientTests {
     private static let challenge =
         "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
 
-    @Test("the exchange matches the example of RFC 7677")
+    @Test("the client's SCRAM messages match the example of RFC 7677, and it rejects a wrong server signature")
     func example() throws {
         var client = SCRAMClient(userName: "user", password: "pencil", nonce: Self.nonce)
         #expect(client.firstMessage == Array("n,,n=user,r=\(Self.nonce)".utf8))
@@ -24,14 +24,14 @@ struct SCRAMClientTests {
         #expect(!client.verifies([]))
     }
 
-    @Test("equals signs and commas in a user name are escaped")
+    @Test("the SCRAM client escapes equals signs and commas in a user name")
     func userName() {
         let client = SCRAMClient(userName: "a=b,c", password: "", nonce: "n")
         #expect(client.firstMessage == Array("n,,n=a=3Db=2Cc,r=n".utf8))
     }
 
     @Test(
-        "a challenge with an invalid nonce, salt or iteration count is refused",
+        "the SCRAM client refuses a challenge with an invalid nonce, salt or iteration count",
         arguments: [
             "", "r=other,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096", "r=rOprNGfwEbeRWgbNEkqO,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
             "r=rOprNGfwEbeRWgbNEkqOx,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=1",

@@ -30,7 +30,7 @@ struct ServerPlanTests {
         for (found, limit) in zip(longest, [0, 0.5, 1, 2, 2]) { #expect(found <= limit && found >= limit * 0.9) }
     }
 
-    @Test("there is no pause after a long-lived connection")
+    @Test("the client reconnects without a pause after a long-lived connection ends")
     func stable() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(Self.servers, Reconnect())
@@ -50,7 +50,7 @@ struct ServerPlanTests {
         #expect(plan.next(using: &generator).server.description == "mqtts://c:8883")
         #expect(plan.next(using: &generator).server == "mqtts://a:8883")
     }
-    @Test("members of the cluster come after the servers that were configured")
+    @Test("the client tries its configured servers before the cluster members that a server announced")
     func members() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(["mqtt://a", "mqtt://b"], Reconnect())

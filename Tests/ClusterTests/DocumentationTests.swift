@@ -92,7 +92,7 @@ struct DocumentationTests {
         #expect(section.contains("`\(LinkCredentials.purpose)` as info"))
     }
 
-    @Test("the table of frames names every type and its number")
+    @Test("the link protocol's documentation lists every frame type with its number")
     func frameTable() throws {
         let page = try self.page()
         let names = [

@@ -23,7 +23,7 @@ struct AtomicFileTests {
         return stat(path, &status) == 0 ? [status.st_uid, status.st_gid] : []
     }
 
-    @Test("a new file is accessible only to its owner, and no temporary file remains")
+    @Test("an atomically written new file is accessible only to its owner, and no temporary file remains")
     func new() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/f", with: "content\n")
@@ -33,7 +33,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a group-readable file stays group-readable")
+    @Test("a group-readable file stays group-readable when it is replaced atomically")
     func mode() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/f", with: "old")
@@ -77,7 +77,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a symbolic link is kept, and its target is replaced")
+    @Test("an atomic replacement through a symbolic link keeps the link and replaces its target")
     func link() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/real", with: "old")
@@ -88,7 +88,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a failed replacement throws and leaves no temporary file")
+    @Test("a failed atomic file replacement throws and leaves no temporary file")
     func failure() async throws {
         try await TemporaryDirectory.with { directory in
             #expect(throws: TextFile.Failure.self) { try AtomicFile.replace("\(directory)/no/f", with: "x") }
@@ -100,7 +100,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("the lock excludes other writers until the change is finished")
+    @Test("an atomic file change holds a lock on the directory until it is finished")
     func lock() async throws {
         try await TemporaryDirectory.with { directory in
             let other = open(directory, O_RDONLY)
@@ -112,7 +112,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("reading fails for an oversized file, a directory and a binary file")
+    @Test("reading a text file fails if it is too large, is a directory or is binary")
     func unreadable() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/f", with: "0123456789")

@@ -31,7 +31,7 @@ struct ClusterKeyFileTests {
         try TextFile.read(file.path, bytesMax: 10_000)
     }
 
-    @Test("changing a file with one key per line keeps that format, its comments and its blank lines")
+    @Test("changing a key file with one key per line keeps that format, its comments and its blank lines")
     func lines() async throws {
         let (one, two, three) = (Self.texts[0], Self.texts[1], Self.texts[2])
         try await Self.withFile("# plant 7\n\n\(one)\n  # the next\n\(two)") { file in
@@ -45,7 +45,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("changing a file with a JSON array keeps that format")
+    @Test("changing a key file that is a JSON array keeps that format")
     func array() async throws {
         let (one, two) = (Self.texts[0], Self.texts[1])
         try await Self.withFile("[\"\(one)\"]") { file in
@@ -55,7 +55,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("an operation that changes nothing does not rewrite the file")
+    @Test("a key operation that changes nothing does not rewrite the key file")
     func unchanged() async throws {
         let text = "  \(Self.texts[0])  \n\(Self.texts[1])\n\(Self.texts[1])\n"
         try await Self.withFile(text) { file in
@@ -69,7 +69,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("a change that is refused leaves the file as it is")
+    @Test("a key change that is refused leaves the key file unchanged")
     func refused() async throws {
         try await Self.withFile(Self.texts[0]) { file in
             #expect(throws: KeyRingError.primaryKey) { try file.change(.remove(Self.keys[0])) }
@@ -83,7 +83,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("an unreadable or unwritable file causes a refusal that names the file but not its folder")
+    @Test("an unreadable or unwritable key file causes a refusal that names the file but not its folder")
     func unwritable() async throws {
         try await TemporaryDirectory.with { directory in
             let gone = ClusterKeyFile(path: "\(directory)/no")

@@ -18,7 +18,7 @@ struct ClusterSecretTests {
         #expect(ClusterSecret(Self.text + end).deriveKey().base64 == "Sy94/bm/gKw2WSon8Iymqu6BbBu/PnTr1tpPx2Kxtbw=")
     }
 
-    @Test("a secret is one line of at least 16 bytes")
+    @Test("a cluster secret must be one line of at least 16 bytes")
     func form() {
         #expect(ClusterSecret.problem(Self.text) == nil)
         #expect(ClusterSecret.problem(String(repeating: "\u{e9}", count: 8)) == nil)
@@ -46,7 +46,7 @@ struct ClusterSecretTests {
         #expect(!output.contains(Self.text))
     }
 
-    @Test("other members cannot change the key")
+    @Test("a node with a cluster secret refuses key changes from other members")
     func keyChanges() throws {
         let change = ClusterSecurity(self.configuration).changeKeys(nil)
         #expect(throws: KeyRefusal.self) { try change?(.add(.random())) }

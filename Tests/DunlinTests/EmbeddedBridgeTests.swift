@@ -144,7 +144,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("a release without bridges counts as responsive, and as running none")
+    @Test("a peer whose release does not support bridges counts as responsive, and as running no bridge")
     func oldRelease() async {
         let line = await ControlRouter(release: "old").respond(
             Array(#"{"version":1,"command":"bridge-placement"}"#.utf8)
@@ -155,7 +155,7 @@ struct EmbeddedBridgeTests {
         #expect(BridgePeers.reports(in: .unreadable) == nil)
     }
 
-    @Test("the default queue size depends on the data directory")
+    @Test("a bridge's default queue size is 1 GiB with a data directory, and 64 MiB without one")
     func queueSize() {
         var node = ClusterNodeConfiguration.test("a")
         node.bridges = [BridgeConfiguration(name: "hq", to: [], clientID: "c")]

@@ -45,7 +45,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("each format interprets successful responses in its own way")
+    @Test("a successful HTTP authentication response is interpreted according to the configured service format")
     func responses() async throws {
         let rows: [(HTTPAuthFormat, Int, String, String)] = [
             (.emqx, 204, "", "accepted"),
@@ -140,7 +140,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("the superuser request decides whether topics are checked")
+    @Test("the authentication service's superuser response decides whether a client's topics are checked")
     func superuser() async throws {
         for (status, expected) in [(200, "unrestricted"), (403, "accepted"), (500, "unavailable")] {
             let script = Script((200, ""), (status, ""))

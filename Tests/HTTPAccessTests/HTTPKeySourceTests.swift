@@ -13,7 +13,7 @@ private struct JWKSResponder: HTTPRequesting {
 
 @Suite("JWT keys by URL")
 struct HTTPKeySourceTests {
-    @Test("plain HTTP is accepted only for loopback hosts")
+    @Test("a JWT key URL may use plain HTTP only for loopback hosts")
     func urls() {
         for url in ["https://example.org/keys", "http://localhost/keys", "http://127.0.0.2:80/", "http://[::1]:80/"] {
             #expect(HTTPKeySource.problem(url: url) == nil, "\(url)")
@@ -23,7 +23,7 @@ struct HTTPKeySourceTests {
         }
     }
 
-    @Test("only status 200 yields a document", arguments: [200, 204, 302, 404, 500])
+    @Test("fetching JWT keys by URL succeeds only with HTTP status 200", arguments: [200, 204, 302, 404, 500])
     func statuses(status: Int) async {
         let source = HTTPKeySource(identity: "hidden", requester: JWKSResponder(status: status), timeout: .seconds(1))
         let document = try? await source.fetch()

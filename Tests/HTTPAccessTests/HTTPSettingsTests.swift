@@ -33,14 +33,14 @@ struct HTTPSettingsTests {
     }
 
     @Test(
-        "a password with unencoded delimiters is hidden",
+        "a redacted URL hides a password even if it contains unencoded delimiters",
         arguments: ["https://a:12/secret@h", "https://a:b@secret?c@h", "https://sec/ret@h/"]
     )
     func ambiguousCredentials(text: String) {
         #expect(HTTPURL.redacted(text) == "https://***")
     }
 
-    @Test("the policy applies to IP addresses in plain URLs")
+    @Test("the address policy restricts the IP addresses in http URLs, but not in https URLs")
     func literals() throws {
         let rows: [(String, Bool, Bool)] = [
             ("http://127.0.0.2", true, true), ("http://[::1]", true, true), ("http://10.0.0.1", false, true),
@@ -66,7 +66,7 @@ struct HTTPSettingsTests {
         }
     }
 
-    @Test("a failed lookup is not cached")
+    @Test("a failed host name lookup is not cached, so the next request repeats it")
     func failedLookup() async throws {
         let count = Mutex(0)
         let resolver = PlainHostResolver(policy: .loopback) {
@@ -77,7 +77,7 @@ struct HTTPSettingsTests {
         #expect(count.withLock { $0 } == 2)
     }
 
-    @Test("the timeout covers a lookup that does not return")
+    @Test("an HTTP request times out if the lookup of its host name never returns")
     func slowLookup() async throws {
         let promise = MultiThreadedEventLoopGroup.singleton.next().makePromise(of: [SocketAddress].self)
         defer { promise.succeed([]) }
@@ -88,7 +88,7 @@ struct HTTPSettingsTests {
         }
     }
 
-    @Test("an invalid setting names its flag")
+    @Test("the error for an invalid HTTP authentication setting begins with its flag")
     func validation() {
         let changes: [String: (inout HTTPAuthConfiguration) -> Void] = [
             "--auth-url": { $0.url = "http://192.0.2.1" },
@@ -107,7 +107,7 @@ struct HTTPSettingsTests {
     }
 
     @Test(
-        "an invalid header is reported by its line number",
+        "an invalid line in an HTTP header file is reported by its number, without its content",
         arguments: ["secret", "Bearer secret: x", ": secret", "A: secret\rB: c", "Content-Length: secret"]
     )
     func invalidHeader(line: String) {
@@ -116,7 +116,7 @@ struct HTTPSettingsTests {
         #expect(error?.description.contains("secret") == false)
     }
 
-    @Test("a header file that is emptied keeps its headers")
+    @Test("reloading an HTTP header file that has been emptied fails and keeps the previous headers")
     func reload() async throws {
         try await TestFiles.run { files in
             let file = try HeaderFile(path: files.write("headers", "\r\nX-Key:  a: b \r\n"))

@@ -20,7 +20,7 @@ struct BridgeSettingsTests {
         "bridges:\n  hq:\n" + BridgeYAML.lines(bridge, showsPassword: true).map { "    \($0)\n" }.joined()
     }
 
-    @Test("every key maps to its property in both directions")
+    @Test("every bridge setting is read from YAML into its property, and written back unchanged")
     func allKeys() throws {
         let yaml = """
             bridges:
@@ -91,7 +91,7 @@ struct BridgeSettingsTests {
     }
 
     @Test(
-        "strings with YAML syntax survive a round trip",
+        "bridge settings that contain YAML syntax are quoted so that they are read back unchanged",
         arguments: [
             "", "#", "-", "~", "NULL", "a #b", "a: b, {c}", " a ", "'\"\\", "*a", "a\n\tb", "é:\u{a0}\u{2028}😀",
         ]
@@ -103,7 +103,7 @@ struct BridgeSettingsTests {
         #expect(try Self.read(Self.file(bridge)).bridges.map(\.configuration) == [bridge])
     }
 
-    @Test("defaults are omitted and the password is hidden on request")
+    @Test("a bridge's YAML output omits default values, and hides the password on request")
     func hiddenPassword() {
         var bridge = BridgeConfiguration(name: "hq", to: ["hq"], clientID: "g7")
         bridge.password = "secret"
@@ -111,7 +111,7 @@ struct BridgeSettingsTests {
     }
 
     @Test(
-        "secrets in URLs are hidden",
+        "credentials and queries in a bridge's addresses are hidden when they are printed",
         arguments: [
             ("mqtt://hq:1", "mqtt://hq:1"), ("mqtt://a:b/@c@hq", "mqtt://***@hq"), ("a:b@hq", "***@hq"),
             ("wss://hq/mqtt?token=a", "wss://hq/mqtt?***"), ("wss://a:b?c@hq", "wss://***"), ("", ""),
@@ -121,7 +121,7 @@ struct BridgeSettingsTests {
         #expect(BridgeYAML.redacted(address: address) == shown)
     }
 
-    @Test("nested keys, units and keywords work as elsewhere in the file")
+    @Test("bridge settings accept nested keys, units and keywords like other settings")
     func syntax() throws {
         let layer = try Self.read(Self.minimal + "    queue: {size: 2M, age: Unlimited}\n    tls.ca: ca\n")
         let bridge = try #require(layer.bridges.first).configuration
@@ -131,12 +131,15 @@ struct BridgeSettingsTests {
         #expect(bridge.authorityFile == "ca")
     }
 
-    @Test("an empty section defines no bridges", arguments: ["bridges:", "bridges: {}", "bridges: []"])
+    @Test(
+        "an empty bridges section is valid and defines no bridges",
+        arguments: ["bridges:", "bridges: {}", "bridges: []"]
+    )
     func empty(yaml: String) throws {
         #expect(try Self.read(yaml) == SettingLayer())
     }
 
-    @Test("aliases cannot multiply the work without limit")
+    @Test("a bridges section whose YAML aliases expand to too many entries is refused")
     func aliases() throws {
         let rules = Array(repeating: "a", count: 300).joined(separator: ",")
         let copies = (0..<300).map { "  b\($0): *a\n" }.joined()
@@ -144,7 +147,7 @@ struct BridgeSettingsTests {
         #expect(problems == ["f line 2: bridges: too many entries; combine rules by using wildcards"])
     }
 
-    @Test("flags add a bridge, with the prefix on the remote side")
+    @Test("command-line flags add a bridge named uplink, with the topic prefix on the remote side")
     func uplink() throws {
         let flags = ["to=a", "to=b", "client-id=g7", "out=plant/#", "in=commands/#", "prefix=site7/"]
         let settings = try Self.settings(Self.minimal, flags.map { "--uplink-\($0)" })

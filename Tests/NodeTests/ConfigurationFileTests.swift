@@ -11,7 +11,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "a key may be flat, dotted or split over levels",
+        "a key in the settings file may be flat, dotted or nested",
         arguments: [
             "gossip-port: 5", "gossip.port: 5", "gossip: {port: 5}", "gossip:\n  port: 5", "{gossip: {port: '5'}}",
         ]
@@ -24,7 +24,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "a file without settings is valid",
+        "a settings file that is empty or has only empty sections is valid",
         arguments: ["", "# nothing\n", "---\n", "~", "{}", "gossip:\n", "join: []"]
     )
     func empty(yaml: String) throws {
@@ -41,7 +41,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "an error gives its line and says how to fix it",
+        "an error in the settings file gives its line and says how to fix it",
         arguments: [
             ("bind: 127.0.0.1\nmqtt-prot: 1", "f line 2: unknown setting mqtt-prot; did you mean mqtt-port?"),
             ("gossip:\n  prot: 1", "f line 2: unknown setting gossip-prot; did you mean gossip-port?"),
@@ -86,7 +86,7 @@ struct ConfigurationFileTests {
         #expect(layer.problems == [problem])
     }
 
-    @Test("an invalid value is validated like the flag's value")
+    @Test("an invalid value in the settings file is reported with its line and the values that the flag accepts")
     func wrongValue() throws {
         let layer = try Self.read("\nmax-packet-size: 12")
         let problem = try #require(layer.problems.first)
@@ -187,7 +187,7 @@ struct ConfigurationFileTests {
         #expect(layer.problems.count < 100_000)
     }
 
-    @Test("deep nesting is refused")
+    @Test("a settings file with 500 levels of nesting is refused")
     func deep() throws {
         let layer = try Self.read(String(repeating: "{a: ", count: 500) + "1" + String(repeating: "}", count: 500))
         #expect(layer.problems == ["f line 1: the file has too many levels or entries"])

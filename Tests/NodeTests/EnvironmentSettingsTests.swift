@@ -8,13 +8,13 @@ struct EnvironmentSettingsTests {
         EnvironmentSettings.read(environment, try SettingCatalogue.standard.get())
     }
 
-    @Test("other programs' variables and empty ones are not settings")
+    @Test("empty environment variables and those without the DUNLIN_ prefix are ignored")
     func ignored() throws {
         let environment = ["PATH": "/bin", "MQTT_PORT": "1", "DUNLIN_MQTT_PORT": "", "DUNLIN_NO_SUCH": ""]
         #expect(try Self.read(environment) == SettingLayer())
     }
 
-    @Test("an unknown variable is refused, with a suggestion if one is similar")
+    @Test("an unknown DUNLIN_ environment variable is refused, with a suggestion if a setting is similar")
     func unknown() throws {
         let layer = try Self.read(["DUNLIN_MQTT_PROT": "1"])
         #expect(layer.entries == [])

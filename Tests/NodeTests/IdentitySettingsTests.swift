@@ -19,7 +19,7 @@ struct IdentitySettingsTests {
     }
 
     @Test(
-        "an invalid combination has one error, which quotes no secret",
+        "an invalid combination of authentication settings gives one error, which quotes no secret",
         arguments: [
             ("--users --gossip-port=off", "users needs data"),
             ("--users --data=d", "users needs authenticated cluster links"),
@@ -45,7 +45,7 @@ struct IdentitySettingsTests {
     }
 
     @Test(
-        "each source of users counts as authentication",
+        "with any source of users, anonymous clients and console access default to nobody",
         arguments: [
             "--users --data=d --gossip-port=off --console-user=ann --check-retain-source",
             "--users --data=d --cluster-secret=0123456789abcdef",
@@ -61,7 +61,7 @@ struct IdentitySettingsTests {
         #expect(settings.options.effectiveDefaults["console-anonymous"] == "nobody")
     }
 
-    @Test("secrets reach the configuration but not the table")
+    @Test("secrets reach the node's configuration but are hidden in the table of settings")
     func hidden() throws {
         let settings = try Self.settings(
             yaml: """
@@ -92,7 +92,7 @@ struct IdentitySettingsTests {
     }
 
     @Test(
-        "syntax errors do not quote secrets",
+        "a syntax error in the settings file does not quote a secret",
         arguments: [
             "cluster-secret:hunter2\nname: a", "cluster:\n  secret:hunter2", "cluster: {secret:hunter2}",
             "auth-url:https://ann:hunter2@localhost\nname: a", "cluster-secret: [hunter2]",

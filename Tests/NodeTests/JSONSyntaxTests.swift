@@ -5,7 +5,7 @@ import Testing
 @Suite("Validating JSON payloads")
 struct JSONSyntaxTests {
     @Test(
-        "every kind of value is accepted, even with a trailing comma or a byte order mark",
+        "the JSON validator accepts every kind of value, even with a trailing comma or a byte order mark",
         arguments: ["-0.50e+3", " null\n", #"{"a" : [true, {}, "\n\ud83d\ude00ü"]}"#, "[1,]", "\u{FEFF}1"]
     )
     func valid(text: String) {
@@ -20,7 +20,10 @@ struct JSONSyntaxTests {
         #expect(!JSONSyntax.isValid(Array(text.utf8)))
     }
 
-    @Test("nesting is limited to 512 levels", arguments: [(512, true), (513, false), (100_000, false)])
+    @Test(
+        "the JSON validator accepts 512 levels of nesting and refuses more",
+        arguments: [(512, true), (513, false), (100_000, false)]
+    )
     func deep(depth: Int, isValid: Bool) {
         let text = String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
         #expect(JSONSyntax.isValid(Array(text.utf8)) == isValid)

@@ -83,7 +83,7 @@ struct ListenerOptionsTests {
     private static let mutual = Self.certificate + ["--tls-ca=a", "--tls-client-certificates=required"]
 
     @Test(
-        "conflicting settings give an error that says how to fix them",
+        "conflicting listener settings give an error that says how to fix them",
         arguments: [
             (["--mqtts-port=8883"], "mqtts-port needs a certificate: set tls-cert and tls-key"),
             (["--wss-port=0"], "wss-port needs a certificate: set tls-cert and tls-key"),
@@ -158,7 +158,7 @@ struct ListenerOptionsTests {
     }
 
     @Test(
-        "compatible settings give no error",
+        "compatible listener settings are not reported as a conflict",
         arguments: [
             ["--mqtts-port=off", "--wss-port=off"], ["--tls-min-version=1.2", "--tls-client-certificates=none"],
             ["--allow-public", "--anonymous=everyone"], ["--anonymous=nobody", "--password-file=p"],
@@ -174,7 +174,7 @@ struct ListenerOptionsTests {
     }
 
     @Test(
-        "invalid values are refused",
+        "invalid values for listener, address and limit flags are refused",
         arguments: [
             "--ws-path=mqtt", "--ws-path=/a b", "--ws-path=/a?b", "--tls-min-version=1.1",
             "--tls-client-certificates=maybe",

@@ -22,7 +22,7 @@ struct LogStreamTests {
         return text
     }
 
-    @Test("lines are written whole and in order")
+    @Test("the log stream writes its lines complete and in order")
     func order() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)
@@ -34,7 +34,7 @@ struct LogStreamTests {
         #expect(Self.contents(of: ends[0], until: "line 999\n") == lines.joined())
     }
 
-    @Test("control characters in a line are escaped")
+    @Test("control characters in a log line are escaped")
     func escape() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)

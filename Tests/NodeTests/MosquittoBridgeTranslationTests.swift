@@ -22,7 +22,7 @@ struct MosquittoBridgeTranslationTests {
         return bridge.configuration
     }
 
-    @Test("mosquitto's defaults become explicit")
+    @Test("a bridge translated from mosquitto gets mosquitto's defaults as explicit settings")
     func defaults() throws {
         var expected = BridgeConfiguration(name: "hq", to: ["mqtt://hq:1883"], clientID: "gw.hq")
         expected.outgoing = [BridgeRule("a/#", qos: .atMostOnce)]
@@ -31,7 +31,7 @@ struct MosquittoBridgeTranslationTests {
         #expect(try self.bridge(Self.minimal) == expected)
     }
 
-    @Test("each option changes only its own settings")
+    @Test("each mosquitto bridge option changes only the corresponding settings of the translated bridge")
     func options() throws {
         let base = try self.bridge(Self.minimal)
         func expect(_ lines: String..., change: (inout BridgeConfiguration) -> Void) throws {
@@ -91,14 +91,17 @@ struct MosquittoBridgeTranslationTests {
         #expect(bridge.outgoing + bridge.incoming + bridge.both == [expected])
     }
 
-    @Test("the first matching line with a prefix determines the topic")
+    @Test("mosquitto topic lines with a prefix are translated in order, before the lines without one")
     func order() throws {
         let bridge = try self.bridge(Self.start + "topic # out 1\ntopic a both 1 \"\" x/\ntopic + out 1 \"\" y/")
         #expect(bridge.outgoing == [BridgeRule("a", as: "x/a"), BridgeRule("+", as: "y/+"), "#"])
         #expect(bridge.incoming == [BridgeRule("x/a", as: "a")])
     }
 
-    @Test("an invalid topic is reported", arguments: ["a up", "a in 3", "\"a", "\"\"", "a# in", "$SYS/# in"])
+    @Test(
+        "an invalid topic line of a mosquitto bridge is reported as not forwarded, and the bridge stays enabled",
+        arguments: ["a up", "a in 3", "\"a", "\"\"", "a# in", "$SYS/# in"]
+    )
     func invalidTopic(line: String) throws {
         let translation = try self.translate(Self.minimal + "topic " + line)
         #expect(translation.yaml.contains("line 4, topic: not forwarded"))
@@ -106,7 +109,7 @@ struct MosquittoBridgeTranslationTests {
     }
 
     @Test(
-        "an unsupported bridge becomes a comment without secrets",
+        "an unsupported mosquitto bridge is translated to a YAML comment without its secrets",
         arguments: [
             "bridge_psk hunter2", "bridge_capath /ca\nbridge_insecure true", "start_type lazy", "start_type once",
             "bridge_protocol_version 6", "address u:hunter2@hq:1883",
@@ -118,7 +121,7 @@ struct MosquittoBridgeTranslationTests {
         #expect(!yaml.contains("hunter2"))
     }
 
-    @Test("options belong to the last connection of their own file")
+    @Test("a mosquitto bridge option belongs to the last connection in its own file")
     func sections() throws {
         let translation = try self.translate(
             "connection a/b\naddress one\ninclude_dir d\ntopic 1\nconnection\ntopic stray",

@@ -115,7 +115,10 @@ struct MosquittoDatabaseTests {
         return bytes
     }
 
-    @Test("a sample has its retained messages, sessions and messages in flight", arguments: sampleVersions)
+    @Test(
+        "a sample mosquitto.db is imported with its retained messages, sessions and messages in flight",
+        arguments: sampleVersions
+    )
     func readsSample(version: String) throws {
         let content: MosquittoContent = try self.content(of: self.sample(version))
         let batch: ImportBatch = try self.roundTrip(content)
@@ -148,7 +151,7 @@ struct MosquittoDatabaseTests {
         #expect(sender.receivedPacketIDs == [77])
     }
 
-    @Test("expired messages and sessions are left out", arguments: sampleVersions)
+    @Test("importing a mosquitto.db omits expired messages and sessions", arguments: sampleVersions)
     func skipsExpired(version: String) throws {
         let batch: ImportBatch = try self.batch(of: self.sample(version), now: Self.now + 3_000_000_000)
         let clients: [String] = batch.sessions.map { $0.clientID }.sorted()
@@ -157,7 +160,10 @@ struct MosquittoDatabaseTests {
         #expect(clients == expected)
     }
 
-    @Test("times from a big-endian machine have the same meaning", arguments: sampleVersions)
+    @Test(
+        "a mosquitto.db with big-endian times is imported like one with little-endian times",
+        arguments: sampleVersions
+    )
     func readsBigEndianTimes(version: String) throws {
         let original: [UInt8] = try self.sample(version)
         var swapped: [UInt8] = try self.editing(original, type: Self.messageChunk) { $0[8..<16].reverse() }
@@ -177,7 +183,7 @@ struct MosquittoDatabaseTests {
     }
 
     /// mosquitto 1.6.15 and 2.0.11 write the previous user name with a byte-swapped length, and so part of their heap.
-    @Test("a session with a stale user name has no user")
+    @Test("a stale user name in a mosquitto.db client record is not imported")
     func ignoresStaleUserName() throws {
         let original: [UInt8] = try self.sample("1.6.15")
         let clients: [Chunk] = try self.chunks(of: original).filter { $0.type == Self.clientChunk }
@@ -196,7 +202,7 @@ struct MosquittoDatabaseTests {
     }
 
     /// The format has no end marker, so a file that ends between two chunks is valid.
-    @Test("a file is refused if it ends within a chunk", arguments: sampleVersions)
+    @Test("a mosquitto.db that ends within a chunk is refused", arguments: sampleVersions)
     func refusesTruncation(version: String) throws {
         let file: [UInt8] = try self.sample(version)
         var chunkEnds: [Int] = []
@@ -213,7 +219,10 @@ struct MosquittoDatabaseTests {
     }
 
     /// Otherwise the node would refuse a batch after it has imported the earlier ones.
-    @Test("a mutated file is either refused or valid for the node", arguments: sampleVersions + ["old/1.5.8"])
+    @Test(
+        "a randomly mutated mosquitto.db is either refused or yields a valid import",
+        arguments: sampleVersions + ["old/1.5.8"]
+    )
     func fuzzesDatabase(version: String) throws {
         let original: [UInt8] = try self.sample(version)
         var generator = SplitMix64(seed: 1)
@@ -231,7 +240,7 @@ struct MosquittoDatabaseTests {
         #expect(accepted > 100 && accepted < 1_400)
     }
 
-    @Test("a mutated or truncated batch is either refused or can be encoded again")
+    @Test("a mutated or truncated import batch is either refused or survives being encoded again")
     func fuzzesBatch() throws {
         let valid: ImportBatch = try self.batch(of: self.sample("2.1.2"))
         let original: [UInt8] = Array(try self.encode(valid.retained, valid.sessions).readableBytesView)

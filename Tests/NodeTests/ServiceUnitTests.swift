@@ -16,7 +16,7 @@ struct ServiceUnitTests {
         #expect(ServiceUnit.variables(inFile: text) == ["A": value])
     }
 
-    @Test("drop-in files add to the unit, and empty values reset it")
+    @Test("systemd drop-in files add to a unit's settings, and an empty value resets a setting")
     func dropIns() {
         var unit = ServiceUnit()
         unit.apply("[Service]\nExecStart=/a\nEnvironment=A=1\nEnvironmentFile=-/a\n[Install]\nEnvironment=B=2")

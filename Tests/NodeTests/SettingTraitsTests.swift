@@ -55,7 +55,7 @@ struct SettingTraitsTests {
         #expect(reloaded.listeners.first?.connectRate?.perSecond == 3)
     }
 
-    @Test("only the given settings are compared, and those without a released position are reported last")
+    @Test("comparing two nodes covers only the given settings, and lists those without a fixed position last")
     func comparison() throws {
         let own = SettingsRequest.Response(node: "a", settings: try Self.settings("max-sessions: 5\n").items)
         let yaml = "max-sessions: 6\nmax-inflight: 7\nretain: false\nlog-level: debug\n"

@@ -79,7 +79,7 @@ struct SettingsTests {
         #expect(queried == ["first.yaml", "second.yaml"])
     }
 
-    @Test("a file that cannot be read is named, with the reason")
+    @Test("an unreadable settings file is reported with its name and the reason")
     func unreadable() throws {
         let settings = try Self.settings(["--config", "nowhere.yaml"])
         #expect(settings.problems == ["nowhere.yaml: No such file or directory"])
@@ -92,7 +92,7 @@ struct SettingsTests {
         #expect(settings.problems.first?.contains("join requires gossip") == true)
     }
 
-    @Test("all errors are reported at once")
+    @Test("all errors in the environment and the settings file are reported together")
     func all() throws {
         let settings = try Self.settings(
             environment: ["DUNLIN_SHARDS": "many", "DUNLIN_LOG_LEVEL": "chatty"],
@@ -101,7 +101,7 @@ struct SettingsTests {
         #expect(settings.problems.count == 4)
     }
 
-    @Test("the table shows every setting, its value and its source")
+    @Test("the table of settings shows every setting with its value and its source")
     func table() throws {
         let settings = try Self.settings(["--join", "[::1]:99"], environment: ["DUNLIN_MAX_QUEUED_BYTES": "2M"])
         let rows = settings.table.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }

@@ -7,7 +7,7 @@ import Testing
 @Suite("Units of durations and sizes")
 struct UnitsTests {
     @Test(
-        "a unit gives the same setting as the plain number",
+        "a duration or size with a unit gives the same setting as the equivalent plain number",
         arguments: [
             ("write-delay", "1s", "1000"), ("refusal-delay", "2m", "120"), ("max-session-expiry", "7d", "604800"),
             ("failover-will-delay", "1h", "3600"), ("drain-time", "2000ms", "2"),
@@ -20,7 +20,7 @@ struct UnitsTests {
         #expect(settings.value(of: key) == number)
     }
 
-    @Test("a bridge accepts units")
+    @Test("a bridge's queue age, queue size and keep alive may be written with units")
     func bridge() throws {
         let yaml =
             "bridges: {hq: {to: 'mqtt://hq', client-id: a, out: a, queue-age: 7d, queue-size: 1GB, keep-alive: 2m}}"
@@ -31,7 +31,7 @@ struct UnitsTests {
     }
 
     @Test(
-        "an ambiguous or out-of-range value is refused",
+        "an ambiguous or out-of-range duration or size is refused",
         arguments: ["", "d", "1.5h", "-5d", "1h30m", "1500ms", "9999999999999999d", "1MBs"]
     )
     func refused(text: String) {

@@ -28,7 +28,7 @@ struct ImportPlanTests {
         )
     }
 
-    @Test("an intersection matches exactly the topics that both filters match")
+    @Test("the intersection of two imported filters matches exactly the topics that both match")
     func intersections() {
         func paths(_ levels: [String]) -> [String] {
             levels + levels.flatMap { first in levels.map { "\(first)/\($0)" } }
@@ -71,7 +71,7 @@ struct ImportPlanTests {
         #expect(plan.notes.count { $0.hasPrefix("role 'r0'") } == 4)
     }
 
-    @Test("placeholders are kept only where mosquitto substitutes them")
+    @Test("an imported rule keeps the placeholders %u and %c only where mosquitto substitutes them")
     func placeholders() throws {
         let rules = [
             "publishClientSend a/%u", "publishClientSend x%c", "subscribeLiteral %u", "!publishClientSend b/%c",
@@ -81,7 +81,7 @@ struct ImportPlanTests {
         #expect(newer.roles[1].role == DirectoryRole(write: ["a/%u"], deny: ["b/%c"]))
     }
 
-    @Test("clients keep their restrictions, and a role named anonymous is not given to anonymous clients")
+    @Test("imported clients keep their restrictions, and a mosquitto role named anonymous is renamed")
     func clients() throws {
         let plan = try ImportPlan.parse(
             """
@@ -107,7 +107,7 @@ struct ImportPlanTests {
     }
 
     @Test(
-        "other files are refused without quoting them",
+        "user import refuses an unrecognized or malformed file without quoting its contents",
         arguments: [
             "", "{}", "[]", "key: hunter2", #"{"clients":[hunter2"#, #"{"clients":[{"password":"hunter2"}]}"#,
             #"{"clients":[{"username":"a","disabled":"hunter2"}]}"#,
@@ -156,7 +156,7 @@ struct DirectoryImporterTests {
         )
     }
 
-    @Test("an interrupted import continues where it stopped")
+    @Test("an interrupted user import continues where it stopped when it is run again")
     func interrupted() {
         let node = ImportNode()
         let plan = self.plan((0..<10).map { "u\($0)" }, clientID: String(repeating: "/", count: 30_000))
@@ -183,7 +183,7 @@ struct DirectoryImporterTests {
         #expect(!node.directory.hasHeld(.user("new")))
     }
 
-    @Test("an invalid user does not stop the others", arguments: [false, true])
+    @Test("user import reports an invalid user and continues with the others", arguments: [false, true])
     func invalidUser(isDryRun: Bool) {
         let node = ImportNode()
         let report = node.run(self.plan(["a\0", "b"]), isDryRun: isDryRun)

@@ -10,7 +10,7 @@ struct YAMLStructureTests {
         ConfigurationFile.read(yaml, path: "f", try SettingCatalogue.standard.get())
     }
 
-    @Test("an alias refers to the last complete node with its anchor")
+    @Test("a YAML alias refers to the last complete node with its anchor")
     func alias() throws {
         let layer = try Self.read("name: &a n1\njoin: &a [*a, &a n2, *a]")
         #expect(layer.problems == [])
@@ -18,7 +18,7 @@ struct YAMLStructureTests {
     }
 
     @Test(
-        "a structural error is reported with its position",
+        "a structural error in a YAML file is reported with its position",
         arguments: [
             ("join: &a [*a]", "f line 1: found undefined alias (column 11)"),
             ("&a\ngossip: *a", "f line 2: found undefined alias (column 9)"),
@@ -38,29 +38,29 @@ struct YAMLStructureTests {
         )
     }
 
-    @Test("an escaped NUL does not end a string")
+    @Test("an escaped NUL does not end a YAML string")
     func nul() throws {
         #expect(try YAMLComposer.compose(#""a\0b""#)?.scalar?.string == "a\0b")
     }
 
-    @Test("very deep nesting is refused in every syntax", arguments: ["[", "{a: ", "- ", "? "])
+    @Test("very deep YAML nesting is refused in every syntax", arguments: ["[", "{a: ", "- ", "? "])
     func deep(opening: String) throws {
         #expect(try Self.read(String(repeating: opening, count: 100_000)).problems == [Self.tooMuch])
     }
 
-    @Test("nesting by aliases is refused")
+    @Test("a YAML file that nests too deeply through a chain of aliases is refused")
     func chain() throws {
         let yaml = "join: [&a x" + String(repeating: ", &a [*a]", count: 100_000) + "]"
         #expect(try Self.read(yaml).problems == [Self.tooMuch])
     }
 
-    @Test("aliases in a key are not expanded")
+    @Test("a YAML key that is made of aliases is refused without expanding them")
     func bombAsKey() throws {
         let yaml = "? [&a x" + String(repeating: ", &a [*a, *a]", count: 100) + "]\n: 1"
         #expect(try Self.read(yaml).problems == ["f line 1: a key must be a string"])
     }
 
-    @Test("many aliases of a long string are refused")
+    @Test("a YAML file with thousands of aliases of a long string is refused")
     func longText() throws {
         let yaml = "join: [&a \(String(repeating: "x", count: 500_000))\(String(repeating: ", *a", count: 9000))]"
         #expect(try Self.read(yaml).problems == [Self.tooMuch])

@@ -18,7 +18,10 @@ struct FrameScannerTests {
         #expect(try scan(Array(input.dropLast())) == nil)
     }
 
-    @Test("a header that is not complete needs more bytes", arguments: ["", "30", "30 80", "30 80 80", "30 80 80 80"])
+    @Test(
+        "the packet scanner waits for more bytes if the fixed header is incomplete",
+        arguments: ["", "30", "30 80", "30 80 80", "30 80 80 80"]
+    )
     func incompleteHeader(_ hex: String) throws {
         #expect(try scan(bytes(hex)) == nil)
     }
@@ -49,7 +52,7 @@ struct FrameScannerTests {
         #expect(try scan(bytes("30 FF FF FF 7F"), limit: 268_435_460) == nil)
     }
 
-    @Test("the limit counts the whole packet")
+    @Test("the maximum packet size applies to the whole packet, including its fixed header")
     func limit() throws {
         let input = bytes("30 03 0001 61")
         #expect(try scan(input, limit: 5)?.end == 5)

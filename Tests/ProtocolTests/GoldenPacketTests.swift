@@ -15,7 +15,7 @@ struct GoldenPacketTests {
         #expect(try encode(golden.packet, golden.version) == golden.input)
     }
 
-    @Test("there is a golden packet for every kind and version")
+    @Test("the reference packets cover every packet type of every MQTT version")
     func completeness() {
         for version in ProtocolVersion.allCases {
             let kinds = Set(GoldenPacket.all.filter { $0.version == version }.map(\.packet.type))
@@ -23,14 +23,17 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("a golden packet that is cut short needs more bytes", arguments: GoldenPacket.all)
+    @Test("decoding a truncated reference packet asks for more bytes", arguments: GoldenPacket.all)
     func truncated(_ golden: GoldenPacket) throws {
         for count in 0..<golden.input.count {
             #expect(try decode(Array(golden.input[..<count]), golden.version, from: golden.sender) == nil)
         }
     }
 
-    @Test("a golden packet with too small a remaining length is handled safely", arguments: GoldenPacket.all)
+    @Test(
+        "a reference packet with too small a Remaining Length violates no decoder invariant",
+        arguments: GoldenPacket.all
+    )
     func shortLength(_ golden: GoldenPacket) throws {
         for count in 0..<golden.input.count - 2 {
             var input = Array(golden.input[..<(2 + count)])
@@ -39,7 +42,7 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("a golden packet with any one byte changed is handled safely", arguments: GoldenPacket.all)
+    @Test("a reference packet with any one byte changed violates no decoder invariant", arguments: GoldenPacket.all)
     func otherBytes(_ golden: GoldenPacket) {
         for index in golden.input.indices {
             var input = golden.input
@@ -52,7 +55,10 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("a golden packet decoded for another version or sender is handled safely", arguments: GoldenPacket.all)
+    @Test(
+        "a reference packet that is decoded for another version or sender violates no decoder invariant",
+        arguments: GoldenPacket.all
+    )
     func otherSides(_ golden: GoldenPacket) {
         for version in ProtocolVersion.allCases {
             for sender in [Sender.client, .server] {

@@ -9,7 +9,7 @@ struct MQTTFuzzTarget: FuzzTarget {
         (.v31, .client), (.v31, .server), (.v311, .client), (.v311, .server), (.v5, .client), (.v5, .server),
     ]
 
-    @Test("the seeds and regression inputs pass")
+    @Test("the MQTT packet fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     static func seeds() throws -> [[UInt8]] {

@@ -59,7 +59,11 @@ struct PublicCodecTests {
         #expect(try Self.decode(&buffer) == nil)
     }
 
-    @Test("a stream is decoded in chunks of any size", arguments: ProtocolVersion.allCases, [1, 2, 7, 1000])
+    @Test(
+        "a stream of MQTT packets decodes to the same packets in chunks of any size",
+        arguments: ProtocolVersion.allCases,
+        [1, 2, 7, 1000]
+    )
     func stream(_ version: ProtocolVersion, _ chunkSize: Int) throws {
         var sent = ByteBuffer()
         for packet in Self.clientPackets(version) { try packet.encode(into: &sent, version: version) }
@@ -73,7 +77,11 @@ struct PublicCodecTests {
         #expect(received.readableBytes == 0)
     }
 
-    @Test("a CONNECT states its own version", arguments: ProtocolVersion.allCases, ProtocolVersion.allCases)
+    @Test(
+        "a CONNECT is encoded and decoded in the version that it states, whichever version the caller passes",
+        arguments: ProtocolVersion.allCases,
+        ProtocolVersion.allCases
+    )
     func connectVersion(_ stated: ProtocolVersion, _ assumed: ProtocolVersion) throws {
         let connect = Packet.connect(Connect(version: stated, clientIdentifier: "c"))
         var buffer = ByteBuffer()
@@ -81,14 +89,14 @@ struct PublicCodecTests {
         #expect(try Self.decode(&buffer, assumed) == connect)
     }
 
-    @Test("a packet from the wrong side is an error")
+    @Test("decoding PINGRESP is a protocol error if a client sent it, but not if a server did")
     func direction() throws {
         #expect(Self.decodingError([0xD0, 0])?.reason == .protocolError)
         var buffer = ByteBuffer(bytes: [0xD0, 0])
         #expect(try Self.decode(&buffer, from: .server) == .pingResp)
     }
 
-    @Test("an error names the broken rule")
+    @Test("the error for a malformed packet names the violated MQTT requirement")
     func malformed() throws {
         let error = try #require(Self.decodingError([0x36, 3, 0, 1, 0x61]))
         #expect(error.reason == .malformedPacket)
@@ -104,7 +112,10 @@ struct PublicCodecTests {
         #expect(try Self.decode(&buffer, limit: 12) == Self.publish)
     }
 
-    @Test("a larger packet is rejected, without waiting for its body", arguments: [11, 0, -1, Int.min])
+    @Test(
+        "a packet above the maximum size is not encoded, and is rejected on decoding before its body arrives",
+        arguments: [11, 0, -1, Int.min]
+    )
     func overLimit(_ limit: Int) {
         #expect(Self.decodingError(Array(Self.publishBytes.prefix(2)), limit: limit)?.reason == .packetTooLarge)
         #expect(Self.encodingError(Self.publish, limit: limit)?.reason == .packetTooLarge)
@@ -147,7 +158,10 @@ struct PublicCodecTests {
         #expect(Self.encodingError(.publish(Publish(topic: "a", payload: payload)))?.reason == .packetTooLarge)
     }
 
-    @Test("a corrupt byte yields a packet, an error or a request for more", arguments: ProtocolVersion.allCases)
+    @Test(
+        "decoding a packet with a corrupt byte consumes input only if it returns a packet",
+        arguments: ProtocolVersion.allCases
+    )
     func corruption(_ version: ProtocolVersion) throws {
         for packet in Self.clientPackets(version) {
             var valid = ByteBuffer()

@@ -30,7 +30,7 @@ struct PublishViewTests {
         #expect(view.messageExpiryInterval == 10)
     }
 
-    @Test("before MQTT 5 there are no properties")
+    @Test("the view of an MQTT 3.1.1 PUBLISH has no properties, and its payload follows the packet identifier")
     func earlierVersions() throws {
         let input = bytes("3B 07 0001 61 0001 00 00")
         let view = try #require(try publishView(input, .v311))
@@ -40,7 +40,7 @@ struct PublishViewTests {
         #expect(view.dup && view.retain && view.qos == .atLeastOnce)
     }
 
-    @Test("only properties of the message are forwarded, byte for byte")
+    @Test("forwarding a PUBLISH copies only the message's own properties, byte for byte")
     func forwarded() throws {
         let view = try #require(try publishView(Self.full, .v5, from: .server))
         let kept = bytes("01 01 03 0001 74 08 0003 72 2F 31 09 0002 01 02 26 0001 6B 0001 76")
@@ -58,7 +58,7 @@ struct PublishViewTests {
         #expect(Self.forwarded(whole, view) == bytes("26 0000 0001 62 26 0000 0001 61 01 00"))
     }
 
-    @Test("properties are copied unchanged if all of them are forwarded")
+    @Test("the properties of a PUBLISH are copied unchanged if all of them are to be forwarded")
     func copiedWhole() throws {
         let input = bytes("30 0B 0001 61 07 26 0001 6B 0001 76")
         let view = try #require(try publishView(input, .v5))
@@ -66,7 +66,7 @@ struct PublishViewTests {
         #expect(Self.forwarded(input, view) == Array(input[view.properties]))
     }
 
-    @Test("an acknowledgement is read in place")
+    @Test("the view of a PUBREC gives its packet identifier, reason code and property range")
     func acknowledgement() throws {
         let input = bytes("50 10 0001 97 0C 1F 0002 6E 6F 26 0001 61 0001 62")
         let frame = try #require(try scan(input))

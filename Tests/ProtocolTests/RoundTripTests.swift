@@ -54,7 +54,7 @@ struct RoundTripTests {
         }
     }
 
-    @Test("scanning starts at the buffer's reader index")
+    @Test("the packet scanner starts at the buffer's reader index")
     func readerIndex() throws {
         var buffer = ByteBuffer(bytes: [1, 2, 3])
         try Packet.pingReq.encode(into: &buffer, version: .v5)

@@ -185,14 +185,14 @@ struct RuleTests {
         #expect(error.requirement == example.requirement)
     }
 
-    @Test("an error gives the offset of the invalid byte")
+    @Test("a protocol error gives the offset of the invalid byte in the packet")
     func offset() throws {
         #expect(mistake("30 05 0003 61 2F 2B", .v311)?.offset == 6)
         #expect(mistake("82 0B 0001 04 0B 01 0B 02 0001 61 00", .v5)?.offset == 7)
         #expect(mistake("30 06 0001 61 02 11 00", .v5)?.offset == 6)
     }
 
-    @Test("an error's description has its message, requirement, offset and reason code")
+    @Test("a protocol error's description has its message, requirement, offset and reason code")
     func description() throws {
         let error = try #require(mistake("36 05 0001 61 0001", .v311))
         #expect(error.description == "QoS 3 [MQTT-3.3.1-4] at byte 0, 0x81")

@@ -15,7 +15,7 @@ struct SubscribeViewTests {
         return found
     }
 
-    @Test("a view gives the filters with their options, in order")
+    @Test("the view of a SUBSCRIBE gives its filters with their options, in order")
     func filters() throws {
         let input = bytes("82 10 1234 03 0B FF 01 0003 61 2F 2B 2E 0001 23 11 FF")
         let view = try Self.view(input, .v5)
@@ -43,12 +43,12 @@ struct SubscribeViewTests {
         #expect(found.map(\.retainHandling) == [.send])
     }
 
-    @Test("an invalid last filter is detected before any filter is returned")
+    @Test("a SUBSCRIBE with an invalid last filter is refused before any filter is returned")
     func lastFilter() throws {
         #expect(throws: ProtocolError.self) { try Self.view(bytes("82 0A 0001 0001 61 00 0001 62 03"), .v311) }
     }
 
-    @Test("bytes after the last filter are refused")
+    @Test("a SUBSCRIBE with bytes after its last filter is refused")
     func trailingBytes() throws {
         #expect(throws: ProtocolError.self) { try Self.view(bytes("82 07 0001 0001 61 00 00"), .v311) }
     }

@@ -29,7 +29,7 @@ struct TopicTests {
         #expect(!TopicFilter.isValid(String(repeating: "a", count: 65_536)))
     }
 
-    @Test("the number of levels can be limited")
+    @Test("a topic name or filter with more levels than the limit is invalid")
     func levels() {
         #expect(TopicName.isValid("a/b/c", levelsMax: 3))
         #expect(!TopicName.isValid("a/b/c/", levelsMax: 3))
@@ -115,7 +115,7 @@ struct TopicTests {
         #expect(!TopicFilter.matches(filter: filter, topic: topic))
     }
 
-    @Test("matching agrees with a comparison level by level")
+    @Test("topic filter matching agrees with a reference implementation that compares level by level")
     func comparison() {
         let levels = ["", "a", "b", "$c"]
         let patterns = ["", "a", "b", "$c", "+"]

@@ -12,7 +12,7 @@ struct UTF8Tests {
     }
 
     @Test(
-        "well-formed text is accepted",
+        "well-formed UTF-8 is accepted at any offset in a string",
         arguments: [
             "", "41", "7F", "01", "C2 80", "DF BF", "E0 A0 80", "ED 9F BF", "EE 80 80", "EF BB BF", "EF BF BF",
             "F0 90 80 80", "F4 8F BF BF",
@@ -57,7 +57,7 @@ struct UTF8Tests {
         }
     }
 
-    @Test("validation of every two-byte sequence agrees with the standard library")
+    @Test("UTF-8 validation of every two-byte sequence agrees with the standard library, except for NUL")
     func twoBytes() {
         for first in UInt8.min...UInt8.max {
             for second in UInt8.min...UInt8.max {
@@ -68,7 +68,7 @@ struct UTF8Tests {
         }
     }
 
-    @Test("validation of random multi-byte sequences agrees with the standard library")
+    @Test("UTF-8 validation of random multi-byte sequences agrees with the standard library, except for NUL")
     func randomText() {
         var random = SplitMix64(seed: 11)
         let bounds: [UInt8] = [
@@ -100,7 +100,7 @@ struct UTF8Tests {
 @Suite("Variable byte integers")
 struct VariableByteIntegerTests {
     @Test(
-        "the values of table 1-1 are written",
+        "variable byte integers encode to the bytes in table 1-1 of the MQTT specification",
         arguments: [
             (0, "00"), (127, "7F"), (128, "80 01"), (16_383, "FF 7F"), (16_384, "80 80 01"), (2_097_151, "FF FF 7F"),
             (2_097_152, "80 80 80 01"), (268_435_455, "FF FF FF 7F"),

@@ -8,7 +8,7 @@ struct UnsubscribeViewTests {
         return try UnsubscribeView(frame: frame, in: input.span.bytes, version: version)
     }
 
-    @Test("a view gives the filters in order")
+    @Test("the view of an UNSUBSCRIBE gives its filters in order")
     func filters() throws {
         let input = bytes("A2 12 1234 07 26 0001 6B 0001 76 0003 61 2F 2B 0001 23 FF")
         let view = try Self.view(input, .v5)
@@ -21,7 +21,7 @@ struct UnsubscribeViewTests {
     }
 
     @Test(
-        "wrong flags, a missing or invalid filter, and trailing bytes are refused",
+        "an UNSUBSCRIBE with wrong flags, a missing or invalid filter, or trailing bytes is refused",
         arguments: ["A0 05 0001 0001 61", "A2 02 0001", "A2 09 0001 0001 61 0002 23 61", "A2 06 0001 0001 61 00"]
     )
     func refused(text: String) throws {

@@ -16,7 +16,7 @@ struct Base64Tests {
         #expect(Base64.decodeForURLs(forURLs) == bytes)
     }
 
-    @Test("text with characters outside the alphabet is rejected", arguments: ["ab!c", "ä"])
+    @Test("base64 text with characters outside the alphabet is rejected", arguments: ["ab!c", "ä"])
     func others(text: String) {
         #expect(Base64.decode(text) == nil)
         #expect(Base64.decodeForURLs(text) == nil)

@@ -10,7 +10,7 @@ struct EscapedTextTests {
         #expect("\u{202E}\u{E000}".logged == "\\u{202e}\\u{e000}")
     }
 
-    @Test("text in the log is truncated to 128 characters")
+    @Test("untrusted text is truncated to 128 characters for the log")
     func logged() {
         let long = String(repeating: "é", count: 128)
         #expect(long.logged == long)

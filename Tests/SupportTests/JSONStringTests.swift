@@ -3,7 +3,7 @@ import Testing
 
 @Suite("JSON strings")
 struct JSONStringTests {
-    @Test("quotes, backslashes and control characters are escaped in the chosen spelling")
+    @Test("a JSON string escapes quotes, backslashes and control characters in the requested style")
     func quoted() {
         let text = "\"\\\n\u{1B}/é"
         #expect(text.quotedJSON() == #""\"\\\u000a\u001b/é""#)

@@ -4,7 +4,7 @@ import Testing
 @Suite("LEB128")
 struct LEB128Tests {
     @Test(
-        "a number is written in its shortest form, and is read only once all of its bytes are there",
+        "a LEB128 number is written in its shortest form, and is read only once all of its bytes have arrived",
         arguments: [
             (0, [0]), (127, [0x7F]), (128, [0x80, 1]), (300, [0xAC, 2]),
             (UInt64.max, [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1]),
@@ -21,7 +21,7 @@ struct LEB128Tests {
         #expect(complete == value && offset == bytes.count)
     }
 
-    @Test("padded, overlong and oversized numbers are rejected")
+    @Test("padded, overlong and oversized LEB128 numbers are rejected")
     func malformed() {
         func read(_ bytes: [UInt8], bytesMax: Int = LEB128.bytesMax) throws -> UInt64? {
             var offset = 0

@@ -21,7 +21,7 @@ struct PlainDescriptionTests {
         let description: String = "line 3 is invalid"
     }
 
-    @Test("an address is described as a user would write it")
+    @Test("a socket address is described as host:port or as its path, as a user would write it")
     func addresses() throws {
         let addresses: [SocketAddress] = [
             try SocketAddress(ipAddress: "127.0.0.1", port: 1883),
@@ -54,7 +54,7 @@ struct PlainDescriptionTests {
         }
     }
 
-    @Test("any other error keeps its own description")
+    @Test("the plain description of a self-describing error is that error's own description")
     func otherError() {
         #expect(plainDescription(of: DescribedError()) == "line 3 is invalid")
     }

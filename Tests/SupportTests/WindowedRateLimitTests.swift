@@ -6,14 +6,14 @@ import Testing
 struct WindowedRateLimitTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("one line is allowed per interval, and the next one gets the number that were suppressed")
+    @Test("a log rate limit allows one line per interval, and reports the suppressed count with the next line")
     func one() {
         var rateLimit = WindowedRateLimit(in: .seconds(10))
         let lines = [0, 0, 9, 10, 19, 30, 31, 40].map { rateLimit.takeLine(self.start + .seconds($0)) }
         #expect(lines == [0, nil, nil, 2, nil, 1, nil, 1])
     }
 
-    @Test("a higher limit allows that many lines per interval")
+    @Test("a log rate limit of 100 allows 100 lines per interval, and counts the rest as suppressed")
     func many() {
         var rateLimit = WindowedRateLimit(limit: 100, in: .seconds(10))
         let lines = (0..<130).map { _ in rateLimit.takeLine(self.start + .seconds(5)) }
@@ -22,7 +22,7 @@ struct WindowedRateLimitTests {
         #expect(later == [nil, 31, 0])
     }
 
-    @Test("an exhausted allowance stays exhausted until the interval ends")
+    @Test("an exhausted rate limit stays exhausted until its interval ends")
     func spent() {
         var rateLimit = WindowedRateLimit(limit: 2, in: .seconds(1))
         #expect(!rateLimit.isExhausted(self.start))

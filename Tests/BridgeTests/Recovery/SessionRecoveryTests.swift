@@ -110,7 +110,7 @@ struct SessionRecoveryTests {
         #expect(!bridge.recovery.fallback.isWanted)
     }
 
-    @Test("releasing all packet identifiers takes four round trips")
+    @Test("a bridge releases all 65,535 packet identifiers at the remote broker in four round trips")
     func wholeRange() {
         var sweep: ReleaseSweep? = ReleaseSweep(from: .max, keeping: [], packetIDMax: .max)
         var released: [UInt16] = []

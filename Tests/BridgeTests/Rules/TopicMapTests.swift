@@ -25,14 +25,14 @@ struct TopicMapTests {
         ("$aws/#", "aws/#", "$aws/ü", "aws/ü"), ("+", "x/+/", "a", "x/a/"),
     ]
 
-    @Test("wildcards carry their levels to the destination", arguments: mappings)
+    @Test("a bridge rule copies the levels that its wildcards match into the destination topic", arguments: mappings)
     func maps(source: String, destination: String?, topic: String, expected: String?) {
         let rule = BridgeRule(source, as: destination)
         #expect(rule.problem(.outgoing) == nil)
         #expect(self.apply(TopicMap([rule]), topic)?.topic == expected)
     }
 
-    @Test("overlapping rules give the first rule's topic and the highest QoS")
+    @Test("if several bridge rules match, a message gets the first rule's topic and the highest QoS")
     func overlapping() {
         let map = TopicMap([
             BridgeRule("a/+", as: "first/+", qos: .atMostOnce), BridgeRule("a/b", as: "second", qos: .exactlyOnce),
@@ -50,7 +50,7 @@ struct TopicMapTests {
         #expect(TopicMap(["\u{e9}", "e\u{301}"]).filters.count == 2)
     }
 
-    @Test("a rule for both directions maps every matching topic there and back")
+    @Test("a two-way bridge rule maps every matching topic to the remote broker and back to the original")
     func roundTrip() {
         let topics = self.paths(["a", "bb", ""], depth: 4).filter { !$0.isEmpty }
         for filter in self.paths(["a", "", "+", "#"], depth: 3) where TopicFilter.isValid(filter) {

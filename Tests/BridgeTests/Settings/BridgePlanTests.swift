@@ -16,7 +16,7 @@ struct BridgePlanTests {
         #expect(throws: BridgeConfigurationError.self) { try BridgeConfiguration.validate(bridges) }
     }
 
-    @Test("an invalid setting is reported with its key and position")
+    @Test("an invalid bridge setting is reported with its key and position")
     func invalid() {
         func expect(
             _ key: String,
@@ -82,7 +82,7 @@ struct BridgePlanTests {
         try BridgeConfiguration.validate([self.bridge(), self.bridge(to: "hq:1884") { $0.name = "b" }])
     }
 
-    @Test("descriptions and errors omit secrets")
+    @Test("a bridge's descriptions and validation errors do not reveal passwords or tokens")
     func secrets() throws {
         let plan = try BridgePlan(self.bridge { ($0.userName, $0.password) = ("u", "hunter2") })
         var text = "\(plan) \(String(reflecting: plan.configuration))"
@@ -99,7 +99,7 @@ struct BridgePlanTests {
         ("a.azure-devices.net.example.org", .generic), ("a.ats.iot.cn-north-1.amazonaws.com.cn", .aws),
     ]
 
-    @Test("a service is recognized by its host name unless one is set", arguments: hosts)
+    @Test("a bridge recognizes a cloud service by its host name, unless the service is configured", arguments: hosts)
     func recognition(host: String, service: BridgeConfiguration.Service) throws {
         let plan = try BridgePlan(self.bridge(to: host))
         #expect(plan.configuration.service == service)
@@ -109,7 +109,7 @@ struct BridgePlanTests {
         #expect(try BridgePlan(self.bridge(to: host) { $0.service = .generic }).limits == BridgeLimits())
     }
 
-    @Test("settings can lower a service's limits but not raise them")
+    @Test("a bridge's settings can lower the limits of a cloud service's preset but not raise them")
     func presets() throws {
         let plan = try BridgePlan(
             self.bridge {
@@ -125,7 +125,7 @@ struct BridgePlanTests {
         #expect(plan.warnings.count == 3)
     }
 
-    @Test("risky settings are accepted with a warning")
+    @Test("risky bridge settings, such as mixing TLS and plain addresses, are accepted with a warning")
     func warnings() throws {
         func warnings(_ change: Change) throws -> String {
             try BridgePlan(self.bridge(to: "hq", change)).warnings.joined()
@@ -139,7 +139,7 @@ struct BridgePlanTests {
         #expect(clean.contains("QoS 2"))
     }
 
-    @Test("the fingerprint covers shared settings only")
+    @Test("a bridge's fingerprint changes with cluster-wide settings, but not with local ones such as the password")
     func fingerprint() throws {
         func fingerprint(_ change: Change) throws -> String {
             var bridge = self.bridge(to: "mqtts://hq") { $0.userName = "u" }

@@ -6,7 +6,10 @@ import Testing
 
 @Suite("Reading the retained messages that a peer lacks")
 struct BucketSourceTests {
-    @Test("each entry of the requested buckets is read once", arguments: [0, 1, 31, 32, 33, 100, 256])
+    @Test(
+        "a retained sync reads each entry of the buckets that the peer requested exactly once",
+        arguments: [0, 1, 31, 32, 33, 100, 256]
+    )
     func requestedBuckets(count: Int) {
         let store = RetainedStore()
         for number in 0..<2_000 {

@@ -40,7 +40,7 @@ struct ClusterCheckTests {
         return check
     }
 
-    @Test("a cluster whose nodes agree has no findings")
+    @Test("a cluster check has no findings if all nodes agree")
     func equal() {
         let check = Self.check(Self.reports())
         #expect(check.findings == [])
@@ -51,7 +51,7 @@ struct ClusterCheckTests {
         #expect(check.retainedCount == 3)
     }
 
-    @Test("a single node has no findings")
+    @Test("a cluster check of a single node has no findings")
     func alone() {
         var check = ClusterCheck()
         check.add([CheckResponse(name: "a", epoch: 1, outcome: .report(CheckReport(request: 1)))])
@@ -104,7 +104,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports).findings == [.otherEpoch(of: "a", at: "b", epoch: 0), .unknown("a", at: "c")])
     }
 
-    @Test("retained messages differ only if a bucket mismatches in every round")
+    @Test("a cluster check reports differing retained messages only if the same bucket mismatches in every round")
     func retained() {
         var first = Self.reports()
         var second = Self.reports()
@@ -145,7 +145,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports).findings == [.unknownMember("x", knownBy: "b")])
     }
 
-    @Test("a difference that disappears in a later round is not reported")
+    @Test("a cluster check does not report a difference that disappears in a later round")
     func healed() {
         var first = Self.reports()
         first["c"] = nil

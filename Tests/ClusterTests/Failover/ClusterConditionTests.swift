@@ -18,7 +18,10 @@ struct ClusterConditionTests {
         #expect(health == [true, true, false])
     }
 
-    @Test("a reported absence keeps its age, and only a failure is unhealthy", arguments: [false, true])
+    @Test(
+        "a member's absence keeps its age when a peer reports it, and is unhealthy only if the member failed",
+        arguments: [false, true]
+    )
     func absences(hasLeft: Bool) {
         var witness = FailoverCore()
         witness.onAbsent("a", now: self.start)
@@ -48,7 +51,7 @@ struct ClusterConditionTests {
         #expect(core.absentMembers(at: self.start) == report)
     }
 
-    @Test("absences have a fixed encoding, and truncated or oversized lists are rejected")
+    @Test("a list of absent members has a fixed encoding, and a truncated or oversized one is rejected")
     func encoding() throws {
         let member = AbsentMember(name: "a", ageSeconds: 258, hasLeft: true)
         let message = MigrationMessage.absences([member])

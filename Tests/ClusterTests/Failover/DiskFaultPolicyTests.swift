@@ -38,7 +38,7 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a recovered disk accepts replicas again, and corruption is repaired even without a replica")
+    @Test("a node accepts replicas again once its disk recovers, and repairs corruption even without a replica")
     func recovery() {
         var policy = DiskFaultPolicy()
         _ = policy.onCheck(.failing(reason: "error", duration: .seconds(5)), hasInSyncReplica: true)

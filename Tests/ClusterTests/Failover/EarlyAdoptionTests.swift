@@ -46,7 +46,7 @@ struct EarlyAdoptionTests {
         #expect(core.promotedReplicas[self.primary]?.standby?.host == "c")
     }
 
-    @Test("the latest failover is remembered in any order of arrival")
+    @Test("a node keeps a member's latest failover record, in whatever order the records arrive")
     func failoverRecords() {
         for seed in UInt64(0)..<20 {
             var random = SplitMix64(seed: seed)
@@ -63,7 +63,7 @@ struct EarlyAdoptionTests {
         }
     }
 
-    @Test("a promotion is expected only from a reachable member")
+    @Test("a node expects a replica to be promoted only while the member that holds it is reachable")
     func expectedPromotion() {
         var core = FailoverCore()
         core.heldReplicas["b"] = [self.primary]

@@ -56,7 +56,10 @@ struct MemberRecordsTests {
         #expect(!peer.isRetired(DataDirectoryID(value: 2, origin: 1), usedBy: self.process(200)))
     }
 
-    @Test("a malformed directory tag is ignored", arguments: ["", ".", "a.b.c", "a.!", "zzzzzzzzzzzzzzz"])
+    @Test(
+        "a malformed gossip tag is not parsed as a data directory ID",
+        arguments: ["", ".", "a.b.c", "a.!", "zzzzzzzzzzzzzzz"]
+    )
     func malformed(text: String) {
         #expect(DataDirectoryID(text) == nil)
     }

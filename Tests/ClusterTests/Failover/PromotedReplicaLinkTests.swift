@@ -84,7 +84,10 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("routes that the promoted replica lacks are kept while the primary may be alive", arguments: [true, false])
+    @Test(
+        "a primary's routes that its promoted replica lacks are kept while the primary may be alive",
+        arguments: [true, false]
+    )
     func primaryRoutes(isPrimaryDead: Bool) async throws {
         let nodes = try await self.begin(isPrimaryDead: isPrimaryDead)
         let persistent = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.persistentBit)

@@ -22,7 +22,7 @@ struct WillBarrierCoreTests {
         for peer in peers { #expect(self.core.onResponse(number, wasLagging: wasLaggingPeer, from: peer) == true) }
     }
 
-    @Test("the barrier is sent once the peers have the wills, and passes when all have responded")
+    @Test("a will barrier is sent once the peers have the wills, and passes when all of them have responded")
     mutating func sendsRequests() {
         #expect(self.advance(areDelivered: false) == nil)
         #expect(self.advance() == .init(number: 1, peers: ["a", "b"]))
@@ -32,7 +32,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
-    @Test("the barrier is repeated if a session received wills from the source of its migration")
+    @Test("a will barrier is repeated if a session received wills from the source of its migration")
     mutating func laggingPeer() {
         self.advance()
         self.respond(1, from: "a", wasLaggingPeer: true)
@@ -43,7 +43,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
-    @Test("wills that are published during a round need another round")
+    @Test("wills that are published during a round of the will barrier cause another round")
     mutating func laterWills() {
         self.advance()
         self.respond(1, from: "a", "b")
@@ -51,14 +51,14 @@ struct WillBarrierCoreTests {
         #expect(self.advance(wills: 3)?.number == 2)
     }
 
-    @Test("a peer that has lost its link is not waited for")
+    @Test("a will barrier passes without the response of a peer that has lost its link")
     mutating func lostPeer() {
         self.advance()
         self.respond(1, from: "a")
         #expect(self.advance(peers: ["a"]) == nil && self.core.passed == 2)
     }
 
-    @Test("the wait for an unresponsive peer is bounded", arguments: [false, true])
+    @Test("a will barrier passes after a timeout if a peer does not respond", arguments: [false, true])
     mutating func hangs(areDelivered: Bool) {
         self.advance(areDelivered: areDelivered)
         self.now = self.now + WillBarrierCore.roundTimeMax - .milliseconds(1)

@@ -162,7 +162,7 @@ enum GoldenFrames {
 
 @Suite("Frames of a link")
 struct LinkFrameTests {
-    @Test("every frame encodes to its expected bytes", arguments: GoldenFrames.all.indices)
+    @Test("every link frame encodes to its expected bytes", arguments: GoldenFrames.all.indices)
     func goldenEncode(index: Int) {
         let (frame, bytes) = GoldenFrames.all[index]
         var buffer = ByteBuffer()
@@ -170,7 +170,7 @@ struct LinkFrameTests {
         #expect(buffer.hexadecimal == bytes)
     }
 
-    @Test("every frame decodes from its expected bytes", arguments: GoldenFrames.all.indices)
+    @Test("every link frame decodes from its expected bytes", arguments: GoldenFrames.all.indices)
     func goldenDecode(index: Int) throws {
         let (frame, bytes) = GoldenFrames.all[index]
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)
@@ -180,7 +180,7 @@ struct LinkFrameTests {
         #expect(decoder.buffer.readableBytes == 0)
     }
 
-    @Test("frames are found wherever the bytes are split")
+    @Test("a stream of link frames decodes to the same frames however it is split into reads")
     func splits() throws {
         var whole = ByteBuffer()
         for (frame, _) in GoldenFrames.all { frame.encode(into: &whole) }
@@ -198,7 +198,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("a frame with a truncated body is rejected", arguments: GoldenFrames.all.indices)
+    @Test("a link frame with a truncated body is rejected", arguments: GoldenFrames.all.indices)
     func truncations(index: Int) throws {
         let (frame, bytes) = GoldenFrames.all[index]
         var body = ByteBuffer(hexadecimal: bytes)
@@ -210,7 +210,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("a frame length above the limit is rejected before the body arrives")
+    @Test("a link frame whose length exceeds the limit is rejected before its body arrives")
     func tooLarge() {
         var decoder = LinkFrameDecoder(frameBytesMax: 100)
         decoder.buffer = ByteBuffer(bytes: [0x65])
@@ -221,14 +221,14 @@ struct LinkFrameTests {
         #expect(throws: LinkError.self) { try decoder.next() }
     }
 
-    @Test("unknown frame types of 128 and above are skipped, and lower ones are rejected")
+    @Test("unknown link frame types of 128 and above are skipped, and lower ones are rejected")
     func unknownTypes() throws {
         #expect(try LinkFrameDecoder.decode(type: 200, body: ByteBuffer(bytes: [1, 2])) == .skipped(type: 200))
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 99, body: ByteBuffer()) }
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 0, body: ByteBuffer()) }
     }
 
-    @Test("integers survive a round trip, and padded or oversized encodings are rejected")
+    @Test("integers in link frames survive a round trip, and padded or oversized encodings are rejected")
     func integers() throws {
         for value in [0, 1, 127, 128, 300, 16_383, 16_384, UInt64(UInt32.max), .max] {
             var buffer = ByteBuffer()
@@ -320,7 +320,7 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .hello(hello))
     }
 
-    @Test("the highest common version is chosen")
+    @Test("a link handshake chooses the highest protocol version that both nodes support")
     func versions() {
         var hello = GoldenFrames.hello
         hello.versionMin = 1
@@ -331,7 +331,7 @@ struct LinkFrameTests {
         #expect(hello.commonVersion(minimum: 1, maximum: 4) == nil)
     }
 
-    @Test("corrupt and random bytes decode to a typed error or to frames that survive a round trip")
+    @Test("corrupt and random bytes decode to a typed error or to link frames that survive a round trip")
     func fuzz() {
         var generator = SplitMix64(seed: 1)
         for input in 0..<fuzzInputs {

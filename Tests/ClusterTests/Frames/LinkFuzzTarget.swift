@@ -10,7 +10,7 @@ import Testing
 /// An input is read both as a stream of frames and as one frame without its length, which lets mutations resize the body.
 @Suite("Fuzz target for link frames")
 struct LinkFuzzTarget: FuzzTarget {
-    @Test("the seeds and regression inputs pass")
+    @Test("the link frame fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     static func seeds() -> [[UInt8]] {

@@ -22,7 +22,7 @@ struct ConnectionRelayTests {
         }
     }
 
-    @Test("old connections are forgotten, unless their clients are connected to this node")
+    @Test("the connection log drops old entries, unless their clients are connected to this node")
     func forgetting() {
         var log = ConnectionLog()
         log.note(AcceptedConnection(client: 1, epoch: 50), isLocal: true, nowSeconds: 10)

@@ -28,7 +28,7 @@ struct LinkFailuresTests {
         )
     }
 
-    @Test("every kind of error has a counter, and a graceful close is not counted")
+    @Test("each kind of link error increments one counter, and a graceful close increments none")
     func kinds() {
         let codes: [(LinkError.Code, String?)] = [
             (.closedByPeer, nil), (.handshake, "handshake"), (.notALink, "strangers"), (.publicAddress, "strangers"),

@@ -244,7 +244,7 @@ struct LinkQueueTests {
         #expect(sender.finished == sender.taken)
     }
 
-    @Test("a receiver refuses a gap, a second position and a batch before the position")
+    @Test("a link's receiver rejects a sequence gap, a second start position, and a batch before the start position")
     func receiverErrors() throws {
         var receiver = LinkReceiver()
         #expect(receiver.onHello(stream: 1) == 0)

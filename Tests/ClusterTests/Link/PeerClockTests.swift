@@ -38,7 +38,7 @@ struct PeerClockTests {
         #expect(PeerClock().shift == 0 && PeerClock().wallLead == nil && !PeerClock().isFarOff)
     }
 
-    @Test("the offset follows clocks that drift apart")
+    @Test("the estimated offset of a peer's clock follows that clock as it drifts")
     func drift() {
         var clock = PeerClock()
         for second in 0..<20_000 as Range<UInt64> {

@@ -58,7 +58,7 @@ struct ClaimBatchTests {
         #expect(pacer.nextDeadline(load: .init(peers: 29, awaited: 1), now: self.at(110)) == self.at(120))
     }
 
-    @Test("a batch takes only claims to the same peers, up to its size limit")
+    @Test("a batch of session claims accepts only claims to the same peers, up to its size limit")
     func batch() {
         var batch = ClaimBatch()
         let results = [
@@ -72,7 +72,7 @@ struct ClaimBatchTests {
         #expect(batch.claims.map(\.number) == [1, 4])
     }
 
-    @Test("batches have a fixed encoding, and truncated ones are rejected")
+    @Test("batches of session claims and responses have a fixed encoding, and truncated ones are rejected")
     func encoding() throws {
         let fields = "00 00 00 00 00 00 00 07 01 01 63"
         let samples: [(MigrationMessage, String)] = [
@@ -120,7 +120,7 @@ struct ClaimBatchTests {
         #expect(core.claims.count == 0)
     }
 
-    @Test("a batch that was sent is not outstanding, but is resent after a reconnect")
+    @Test("a sent batch of claim responses counts as outstanding on its link only after a disconnect")
     func outstanding() {
         var sender = LinkSender(stream: 1)
         sender.enqueue(control: MigrationMessage.flush(1).encode())

@@ -58,7 +58,7 @@ struct EarlyResidualTests {
     private func finish(_ key: ClaimKey) -> MigrationCore.Action { .finish(key.number, sources: ["a"], nil) }
 
     @Test(
-        "the client is connected once both the marker and the backlog have arrived, and no state remains",
+        "a migration completes once a lagging peer's marker and backlog have both arrived, in either order",
         arguments: [false, true]
     )
     func waits(isResidualFirst: Bool) {
@@ -116,7 +116,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("the source forwards the backlog once, when the marker arrives")
+    @Test("a migration's source forwards a lagging peer's backlog once, when that peer's marker arrives")
     func sends() {
         var core = self.core("a", peer: "b")
         let key = ClaimKey(destination: "b", number: 5)

@@ -144,7 +144,7 @@ struct MigrationCoreTests {
         #expect(core.migratingCount == 0)
     }
 
-    @Test("nothing is remembered of a peer that is lost")
+    @Test("the migration core keeps no state for a peer that is lost")
     func forgetsPeers() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 1, now: self.now)

@@ -89,7 +89,7 @@ struct MigrationMessageTests {
         ),
     ]
 
-    @Test("every message encodes to and decodes from its expected bytes", arguments: Self.all.indices)
+    @Test("every migration message encodes to and decodes from its expected bytes", arguments: Self.all.indices)
     func golden(index: Int) throws {
         let (message, bytes) = Self.all[index]
         #expect(message.encode().hexadecimal == bytes)
@@ -97,7 +97,7 @@ struct MigrationMessageTests {
     }
 
     @Test(
-        "a malformed message is rejected with a typed error",
+        "a malformed migration message is rejected with a typed error",
         arguments: [
             "", "00 01", "09 01", "02 03 03", "06 03 02", "07", "09 ff 7f", "0a 01", "0a ff 7f", "06 03 00 ff 7f",
             "07 03 02 01 78",
@@ -108,7 +108,7 @@ struct MigrationMessageTests {
         #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(hexadecimal: bytes)) }
     }
 
-    @Test("corrupt and random bytes decode to a message or to a typed error")
+    @Test("corrupt and random bytes decode to a migration message or to a typed error")
     func fuzz() {
         var generator = SplitMix64(seed: 2)
         for input in 0..<fuzzInputs {
@@ -126,7 +126,7 @@ struct MigrationMessageTests {
         }
     }
 
-    @Test("a long body is split into parts, and an empty body is one part")
+    @Test("a long migration message body is split into parts, and an empty body is one part")
     func parts() {
         #expect(MigrationMessage.parts(of: ByteBuffer()) == [ByteBuffer()])
         let whole = ByteBuffer(repeating: 1, count: MigrationMessage.partBytes + 1)

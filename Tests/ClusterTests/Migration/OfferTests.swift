@@ -168,7 +168,7 @@ struct OfferTests {
         #expect(self.offered(core.offer(self.sessions(2), to: ["b"], now: self.now)) == ["b": ["s1"]])
     }
 
-    @Test("the offers end when all sessions have migrated")
+    @Test("a node stops offering its sessions to peers once all of them have migrated")
     func ends() {
         var core = self.core(linked: ["b"])
         #expect(core.offer([], to: ["b"], now: self.now) == [.offersOver])
@@ -223,7 +223,7 @@ struct OfferTests {
         #expect(core.onPeerAbsent("c", now: self.now).last == .offersOver)
     }
 
-    @Test("the offer timeout does not cancel a migration in progress")
+    @Test("the timeout for session offers does not cancel a migration in progress")
     func inProgress() throws {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(1), to: ["b"], now: self.now)

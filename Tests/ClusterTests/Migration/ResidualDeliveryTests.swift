@@ -10,7 +10,7 @@ struct ResidualDeliveryTests {
     private let a = NodeID(name: "a", epoch: 7)
     private let x = NodeID(name: "x", epoch: 7)
 
-    @Test("the response survives encoding", arguments: [false, true])
+    @Test("the confirmation of a forwarded backlog survives encoding and decoding", arguments: [false, true])
     func control(isStored: Bool) throws {
         let message = MigrationMessage.residualStored(claim: 5, laggingPeer: self.x, isStored: isStored)
         let decoded = try MigrationMessage.decode(message.encode())

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Retries on an event loop")
 struct RetryQueueTests {
-    @Test("steps run in order, a round at a time")
+    @Test("a retry queue runs its steps in order, a limited number in each round")
     func rounds() {
         let loop = EmbeddedEventLoop()
         let queue = RetryQueue<Int>(loop: loop, pause: .milliseconds(2), stepsPerRound: 2)
@@ -19,7 +19,7 @@ struct RetryQueueTests {
         }
     }
 
-    @Test("a step that keeps failing runs once a second, however often it was added, and does not delay a new one")
+    @Test("a retry that keeps failing runs once a second, however often it was added, and does not delay a new one")
     func backoff() {
         let loop = EmbeddedEventLoop()
         let queue = RetryQueue<String>(loop: loop, pause: .milliseconds(10), stepsPerRound: 8)
@@ -41,7 +41,7 @@ struct RetryQueueTests {
         loop.advanceTime(by: .seconds(1))
     }
 
-    @Test("a socket is served while a thousand slow steps wait for it")
+    @Test("an event loop still accepts a connection while its retry queue has a thousand slow steps")
     func sockets() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Flushing wills and announcing connections")
 struct WillFlushTests {
-    @Test("a request completes when every peer has responded or is gone")
+    @Test("a will flush completes when every peer has responded or is gone")
     func completes() {
         var core = WillFlushCore()
         let first = core.begin(peers: ["b", "c"]).number
@@ -19,7 +19,7 @@ struct WillFlushTests {
         #expect(released == [second])
     }
 
-    @Test("a peer that missed a deadline delays nothing until it responds again")
+    @Test("a will flush does not wait for a peer that missed a deadline, until that peer responds again")
     func overdue() {
         var core = WillFlushCore()
         let missed = core.begin(peers: ["b"]).number

@@ -73,7 +73,7 @@ struct ReplicaComparisonTests {
         #expect(sender.confirmed == Self.position)
     }
 
-    @Test("a page continues after the previous one, and refers to the latest batch")
+    @Test("each page of a replica comparison continues after the previous one, and refers to the latest batch")
     func pages() throws {
         var sender = try Self.sender()
         _ = sender.onTime(Self.at(1_000))
@@ -98,7 +98,7 @@ struct ReplicaComparisonTests {
         #expect(sender.onRead(ReplicaPage([sessions[2]], isLast: true), now: Self.at(2_000)) == [.send(message)])
     }
 
-    @Test("a page that is read while the connection is down is read again")
+    @Test("a replica comparison reads a page again if the connection was down when it was first read")
     func broken() throws {
         var sender = try Self.sender()
         let read = Self.read(sender.onTime(Self.at(1_000)))
@@ -198,7 +198,10 @@ struct ReplicaComparisonTests {
         }
     }
 
-    @Test("pages that match the replica compare as equal, wherever they begin and end", arguments: [false, true])
+    @Test(
+        "a replica comparison finds no difference in matching pages, wherever they begin and end",
+        arguments: [false, true]
+    )
     func equal(isOnDisk: Bool) async throws {
         try await self.withStore(isOnDisk: isOnDisk) { store in
             let all = [2, 4, 6, 8].map { Self.receipt($0) }
@@ -216,7 +219,7 @@ struct ReplicaComparisonTests {
     }
 
     @Test(
-        "a missing or surplus row is detected and named in the log",
+        "a replica comparison detects a missing or surplus row and names it in the log",
         arguments: [
             // The difference is at the start, in the middle or at the end.
             ([1, 2, 4], false, "missing=session 1, packet identifier 1"),
@@ -240,7 +243,7 @@ struct ReplicaComparisonTests {
         }
     }
 
-    @Test("a replica at another epoch or position is not compared")
+    @Test("a replica comparison is skipped if the replica is at another epoch or position")
     func otherPosition() async throws {
         try await self.withStore { store in
             var page = try Self.page([], isLast: true)

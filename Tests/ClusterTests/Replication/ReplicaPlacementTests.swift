@@ -77,7 +77,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("a better member is chosen after 30 seconds, and a missing one is replaced at once")
+    @Test("a primary switches to a better replica node after 30 seconds, and replaces a missing one at once")
     func better() {
         let ranking = Self.ranking("a")
         let worse = [Member(name: ranking[1])]

@@ -57,7 +57,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.isComplete)
     }
 
-    @Test("a repeated batch or page is confirmed but not applied again")
+    @Test("a replica node confirms a repeated batch or page without applying it again")
     func again() throws {
         var receiver = Self.following
         let here = ReplicaReceiver.Instruction.response(.replicated(Self.position(5, 1)))
@@ -90,7 +90,7 @@ struct ReplicaReceiverTests {
     }
 
     @Test(
-        "a shortage of space makes the node refuse and delete the replica",
+        "a replica node that is short of disk space or memory refuses the next batch and deletes the replica",
         arguments: [ReplicaRefusal.diskShort, .memoryShort]
     )
     func shortage(refusal: ReplicaRefusal) throws {
@@ -124,7 +124,7 @@ struct ReplicaReceiverTests {
         #expect(try receiver.onMessage(rest) == .apply(Self.batch(6, 1)))
     }
 
-    @Test("interleaved batches are rejected, and malformed changes invalidate the replica")
+    @Test("a replica node rejects interleaved batches, and malformed changes invalidate its replica")
     func malformed() throws {
         var receiver = Self.following
         _ = try receiver.onMessage(ReplicationMessage(generation: 2, batch: 6, hasMore: true))

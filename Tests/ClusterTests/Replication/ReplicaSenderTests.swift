@@ -91,7 +91,7 @@ struct ReplicaSenderTests {
         #expect(sender.phase == .inSync)
     }
 
-    @Test("pages of large values have fewer rows")
+    @Test("a replica fill reads fewer rows per page when the values are large")
     func longValues() {
         var cursor = ReplicaCursor(limitMax: 1_000)
         for _ in 0..<3 { cursor.onRead(ReplicaPage([])) }
@@ -100,7 +100,7 @@ struct ReplicaSenderTests {
         #expect(cursor.next == StorageRead(table: .messages, after: .message(1), limit: 2))
     }
 
-    @Test("the last page of a table need not be empty")
+    @Test("a replica fill moves on to the next table after a last page that still has rows")
     func lastPage() {
         var cursor = ReplicaCursor(limitMax: 1_000)
         cursor.onRead(ReplicaPage([.setting(Stored.Setting(name: "link/n", value: "1"))], isLast: true))
@@ -175,7 +175,7 @@ struct ReplicaSenderTests {
         #expect(sender.onTime(Self.at(4_000)) == [.givenUp(.unresponsive)])
     }
 
-    @Test("an unreachable member is abandoned after ten seconds")
+    @Test("a primary abandons a replica node that it cannot reach for ten seconds")
     func unreachable() {
         var sender = Self.sender()
         #expect(sender.onTime(Self.at(9_999)) == [])
@@ -194,7 +194,7 @@ struct ReplicaSenderTests {
         #expect(!sender.isFull)
     }
 
-    @Test("a long batch is sent in several frames")
+    @Test("a primary sends a long replication batch in several frames")
     func parts() throws {
         var limits = ReplicaSender.Limits()
         limits.frameBytes = 2
@@ -207,7 +207,7 @@ struct ReplicaSenderTests {
     }
 
     @Test(
-        "a refusal makes the primary abandon the replica",
+        "a primary abandons a replica when the replica node responds with a refusal",
         arguments: [ReplicaRefusal.missingBatch, .diskShort, .unwilling, .different]
     )
     func refusal(refusal: ReplicaRefusal) throws {
@@ -215,13 +215,13 @@ struct ReplicaSenderTests {
         #expect(try sender.onResponse(.none(refusal), now: Self.start) == [.givenUp(.refused(refusal))])
     }
 
-    @Test("no fill starts on a node without space")
+    @Test("a primary does not start to fill a replica on a node that reports a shortage of memory")
     func noSpace() throws {
         var sender = Self.sender()
         #expect(try sender.onResponse(.none(.memoryShort), now: Self.start) == [.givenUp(.refused(.memoryShort))])
     }
 
-    @Test("a confirmation beyond the last batch sent is an error")
+    @Test("a primary treats a replica's confirmation of a batch that it never sent as an error")
     func impossible() throws {
         var sender = try Self.inSync()
         #expect(throws: LinkError.self) { try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.start) }
@@ -229,7 +229,7 @@ struct ReplicaSenderTests {
         #expect(throws: LinkError.self) { try sender.onResponse(.replicated(later), now: Self.start) }
     }
 
-    @Test("a confirmation for an earlier generation is ignored")
+    @Test("a primary ignores a confirmation for an earlier generation of the replica")
     func earlierGeneration() throws {
         var sender = try Self.inSync()
         let earlier = ReplicaPosition(generation: 2, batch: 9, page: 9)

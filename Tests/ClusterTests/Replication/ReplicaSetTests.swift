@@ -64,7 +64,7 @@ struct ReplicaSetTests {
         #expect(test.replicaNodes.replicas.map(\.name) == ["c"])
     }
 
-    @Test("waiting batches are released when the replica node is gone")
+    @Test("a primary stops waiting for the replication of its batches when its replica node is gone")
     func absentReplicaNode() throws {
         var test = self
         let now = Self.start

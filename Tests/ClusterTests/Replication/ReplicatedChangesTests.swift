@@ -43,7 +43,7 @@ struct ReplicatedChangesTests {
         #expect(ReplicatedChanges.encode(changes).readableBytes == 0)
     }
 
-    @Test("corrupt bytes decode to changes or to a typed error")
+    @Test("corrupt bytes decode to replicated changes or to a typed error")
     func fuzz() {
         var random = RandomChanges(seed: 2)
         for _ in 0..<fuzzInputs {
@@ -62,7 +62,7 @@ struct ReplicatedChangesTests {
     }
 
     @Test(
-        "invalid lengths, numbers and strings are rejected",
+        "replicated changes with invalid lengths, numbers or strings are rejected",
         arguments: [
             "0f", "13 00", "03 02 ff ff ff ff 0f", "03 02 05 61", "34 02 02 00 00 00 00", "05 02 80 80 04", "07 01 ff",
             "08",
@@ -72,7 +72,10 @@ struct ReplicatedChangesTests {
         #expect(throws: LinkError.self) { try ReplicatedChanges.decode(ByteBuffer(hexadecimal: bytes)) }
     }
 
-    @Test("values that MQTT cannot encode are rejected", arguments: [(3, 0), (1, 1 << 28)] as [(UInt8, UInt32)])
+    @Test(
+        "a replicated subscription with options or an identifier that MQTT cannot encode is rejected",
+        arguments: [(3, 0), (1, 1 << 28)] as [(UInt8, UInt32)]
+    )
     func unencodable(options: UInt8, identifier: UInt32) {
         let row = Stored.Subscription(session: 1, filter: [0x61], options: options, identifier: identifier, share: 0)
         #expect(throws: LinkError.self) {

@@ -27,7 +27,10 @@ struct LinkRequestTests {
         return nodes
     }
 
-    @Test("a response arrives intact, even in many parts", arguments: [0, 5, 32_767, 32_768, 1_048_575])
+    @Test(
+        "a peer's response to a link request arrives intact, even if it is split into many parts",
+        arguments: [0, 5, 32_767, 32_768, 1_048_575]
+    )
     func responses(count: Int) async throws {
         let nodes = try await self.pair()
         try await nodes[1].run { _, hub in

@@ -70,7 +70,7 @@ struct DepartedMembersTests {
         #expect(targets.count == DepartedMembers.countMax)
     }
 
-    @Test("every tenth round uses TCP")
+    @Test("every tenth round of rejoin probes uses TCP")
     func streams() {
         var departedMembers = Self.departedMembers(1)
         let rounds = (1...100).map { _ in

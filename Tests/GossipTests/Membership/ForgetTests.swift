@@ -34,7 +34,7 @@ struct ForgetTests {
         #expect(core.rememberedMembers.isEmpty)
     }
 
-    @Test("a live member is not removed")
+    @Test("forgetting a member has no effect while that member is alive")
     func live() throws {
         var core: GossipCore = try Self.node(1)
         core.merge(alive: try Self.node(2).ownAlive)

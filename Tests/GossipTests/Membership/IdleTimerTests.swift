@@ -5,7 +5,7 @@ import Testing
 
 @Suite("The timer of a node without dead members")
 struct IdleTimerTests {
-    @Test("the timer fires only for probes and state exchanges")
+    @Test("without dead members, the gossip timer fires only for probes and state exchanges")
     func wakeUps() throws {
         let address = try #require(NodeAddress(bytes: [10, 0, 0, 2], port: 7_946))
         let settings = GossipCore.Settings(name: "me", address: address, bootEpoch: 1, incarnation: 1, randomSeed: 1)

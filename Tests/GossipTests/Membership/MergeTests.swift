@@ -194,7 +194,7 @@ struct MergeTests {
         ),
     ]
 
-    @Test("a message about another member changes its state as the table of rules says", arguments: rows)
+    @Test("each gossip message about another member gives the expected state, incarnation and event", arguments: rows)
     func aboutAnother(row: Row) {
         var core = Self.core()
         let directives = Self.feed(&core, row.known + [row.heard])
@@ -332,7 +332,7 @@ struct MergeTests {
         #expect(Self.feed(&core, [.ping(Ping(sequence: 7, target: "me", source: reflected))]).isEmpty)
     }
 
-    @Test("members beyond the limit are not added")
+    @Test("gossip adds no members beyond its member limit")
     func memberLimit() {
         var settings = Self.core().settings
         settings.membersMax = 3

@@ -35,7 +35,7 @@ struct PacketSizeTests {
     }
 
     @Test(
-        "packets are well filled but never exceed the size limit, in small and large clusters",
+        "gossip packets are well filled but never exceed the size limit, in small and large clusters",
         arguments: [12, 40],
         [1_000, 1_200, 1_400, 8_000]
     )

@@ -28,7 +28,7 @@ struct StatisticsTests {
         #expect(Dictionary(counters.map { ($0.name, $0.count) }, uniquingKeysWith: +) == expected)
     }
 
-    @Test("public addresses that the core refused are reported together with those that the shell refused")
+    @Test("the gossip statistics add up the public addresses that the core and the shell refused")
     func publicAddresses() {
         var (core, shell) = (GossipStatistics(), GossipStatistics())
         core.publicAddressesDropped = 2

@@ -40,7 +40,7 @@ struct SuspicionTests {
         }
     }
 
-    @Test("the timeout is the shortest when no other member could confirm")
+    @Test("a suspicion has the shortest timeout when no other member could confirm it")
     func nobody() {
         let suspicion = Suspicion(from: "a", members: 3, profile: .lan, now: self.start)
         #expect(suspicion.deadline(witnesses: 0) - self.start == .milliseconds(1_500))
@@ -202,7 +202,7 @@ struct BroadcastQueueTests {
         }
     }
 
-    @Test("the least sent goes first, then the longest, then the newest; membership before intents")
+    @Test("gossip sends membership before intents, and within each the least sent, then longest, then newest")
     func order() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("sent"), self.bytes(30, 0))
@@ -215,7 +215,7 @@ struct BroadcastQueueTests {
         #expect(taken.map { $0[0] } == [3, 4, 2, 0, 1])
     }
 
-    @Test("a broadcast that does not fit stays queued, and a smaller one is sent")
+    @Test("a gossip broadcast that does not fit into the packet stays queued, and a smaller one is sent")
     func budget() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("big"), self.bytes(100, 1))
@@ -225,7 +225,7 @@ struct BroadcastQueueTests {
         #expect(queue.count == 1)
     }
 
-    @Test("a broadcast is removed after its last transmission")
+    @Test("a gossip broadcast leaves the queue after its last transmission")
     func limit() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("a"), self.bytes(10, 1))
@@ -236,7 +236,7 @@ struct BroadcastQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("a round sends every broadcast once, in as many packets as necessary")
+    @Test("a gossip round sends every queued broadcast once, in as many packets as necessary")
     func round() {
         var queue = BroadcastQueue()
         for index in 0..<300 { queue.enqueue(.member("m\(index)"), self.bytes(20, UInt8(index & 0xff))) }
@@ -248,7 +248,7 @@ struct BroadcastQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("the queue is bounded")
+    @Test("the gossip broadcast queue never holds more entries than its limit")
     func bounded() {
         var queue = BroadcastQueue(countMax: 10)
         for index in 0..<100 { queue.enqueue(.member("\(index)"), [1]) }

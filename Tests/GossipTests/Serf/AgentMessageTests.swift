@@ -133,7 +133,7 @@ struct AgentIntentTests {
         #expect(node.hear(Captured.prune).isEmpty)
     }
 
-    @Test("unknown fields of an intent are preserved")
+    @Test("a Serf intent is forwarded with its unknown fields intact")
     func unknownFields() {
         var node = Neighbour(agents: [1, 4])
         let future = "0084a54c54696d6502a44e6f6465a27334a55072756e65c3a3576879a464656164"
@@ -228,7 +228,7 @@ struct AgentConflictTests {
         #expect(node.core.statistics.unanswered == (hasKeys ? 0 : 3))
     }
 
-    @Test("tags are omitted if they would make the response too long")
+    @Test("the response to a name conflict query omits the tags if they would make it too long")
     func longResponse() throws {
         var node = Neighbour(String(repeating: "n", count: 255))
         var long = Neighbour.alive(String(repeating: "m", count: 255), at: 7)
@@ -242,7 +242,7 @@ struct AgentConflictTests {
         #expect(payload.hex.hasSuffix("a45461677380"))
     }
 
-    @Test("only a limited number of conflicts is reported during a flood of forged ones")
+    @Test("only a limited number of name conflicts is reported during a flood of forged conflict queries")
     func flood() throws {
         var node = Neighbour(agents: Array(10..<60))
         var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantQuery))

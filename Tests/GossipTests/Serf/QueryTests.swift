@@ -206,7 +206,7 @@ struct QueryTests {
         #expect(core.lamportTime == UInt64.max / 2)
     }
 
-    @Test("malformed messages are counted")
+    @Test("malformed Serf queries, responses and events are counted in the gossip statistics")
     func malformed() {
         var core = Self.core()
         for payload in [[4], [4, 0xff], [5, 0x81], [3, 0xc1]] as [[UInt8]] { _ = Self.feed(&core, .user(payload)) }
@@ -239,7 +239,7 @@ struct QueryTests {
         #expect(Self.sent(late).isEmpty)
     }
 
-    @Test("a key of the wrong length is refused with an explanation")
+    @Test("a Serf key query with a key of the wrong length is refused with an explanation")
     func length() throws {
         var core = Self.core(hasKeys: true)
         var query = try SerfQuery(payload: [UInt8](hex: CapturedKeys.shortKeyQuery))

@@ -13,7 +13,7 @@ struct SerfFormTests {
         #expect(SerfIntent(payload: join.encoded()) == join)
     }
 
-    @Test("other Serf messages are not read as intents")
+    @Test("of the captured Serf messages, only joins and leaves decode as intents")
     func others() {
         for packet in GoldenPacket.datagrams where packet.id.hasPrefix("user-") {
             let isIntent = packet.id == "user-serf-leave" || packet.id == "user-serf-join"

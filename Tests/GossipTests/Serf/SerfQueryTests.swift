@@ -120,7 +120,10 @@ struct SerfQueryTests {
         }
     }
 
-    @Test("a malformed response counts as a refusal", arguments: ["", "05", "08", "08ff", "0881a44b65797381", "0880"])
+    @Test(
+        "a malformed response to a Serf key query counts as a refusal",
+        arguments: ["", "05", "08", "08ff", "0881a44b65797381", "0880"]
+    )
     func nonsense(hex: String) {
         #expect(KeyResponse(payload: [UInt8](hex: hex)).refusal != nil)
     }
@@ -186,7 +189,10 @@ struct SerfFilterTests {
         #expect(Self.admits(Self.tag(tag, expression)) == isMatch)
     }
 
-    @Test("a malformed filter matches no node", arguments: [[], [0], [0, 0xff], [1], [1, 0x90], [2, 0x80], [9]])
+    @Test(
+        "a Serf query with a malformed filter matches no node",
+        arguments: [[], [0], [0, 0xff], [1], [1, 0x90], [2, 0x80], [9]]
+    )
     func nonsense(filter: [UInt8]) {
         #expect(!Self.admits(filter))
     }
@@ -198,7 +204,7 @@ struct SeenMessagesTests {
         seen.insert(.init(time: time, id: id))
     }
 
-    @Test("a message is new only once, and another with the same time is new too")
+    @Test("a repeated Serf message counts as already seen, but another with the same Lamport time is new")
     func once() {
         var seen = SeenMessages()
         #expect(Self.isNew(&seen, 5, 1))
@@ -208,7 +214,7 @@ struct SeenMessagesTests {
         #expect(seen.clock == 6)
     }
 
-    @Test("a message whose time is 512 or more behind the newest is treated as already seen")
+    @Test("a Serf message whose Lamport time is 512 or more behind the newest is treated as already seen")
     func old() {
         var seen = SeenMessages()
         #expect(Self.isNew(&seen, 1_000, 1))
@@ -221,7 +227,7 @@ struct SeenMessagesTests {
         #expect(seen.clock == 2_000)
     }
 
-    @Test("the number of remembered messages is bounded")
+    @Test("the number of Serf messages that are remembered as seen is bounded")
     func bounded() {
         var seen = SeenMessages()
         for time in 0..<UInt64(2_000) {
@@ -231,7 +237,10 @@ struct SeenMessagesTests {
         #expect(!Self.isNew(&seen, 1_999, 99))
     }
 
-    @Test("an implausible time is ignored", arguments: [UInt64.max, .max - 1, .max / 2 + 1] as [UInt64])
+    @Test(
+        "a Serf message with an implausible Lamport time is ignored and does not advance the clock",
+        arguments: [UInt64.max, .max - 1, .max / 2 + 1] as [UInt64]
+    )
     func wild(time: UInt64) {
         var seen = SeenMessages()
         #expect(!Self.isNew(&seen, time, 1))

@@ -216,7 +216,7 @@ struct SimulationTests {
         print("measured: 50 nodes all know of a death after \((simulation.now - start).nanoseconds / 1_000_000) ms")
     }
 
-    @Test("the same seed gives the same run, event by event, in another process too")
+    @Test("a gossip simulation with the same seed produces the same events, even in another process")
     func replay() async throws {
         let here = Self.log(seed: 42)
         #expect(here.trace.count > 30)

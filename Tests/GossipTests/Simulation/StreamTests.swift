@@ -41,7 +41,7 @@ struct StreamTests {
     private var responded: Int { self.initiator.core.statistics.exchanges }
     private var failed: Int { self.initiator.core.statistics.exchangesFailed }
 
-    @Test("a stream takes two packets to open, one for the request and one for the response")
+    @Test("a simulated stream takes two packet delays to open, then one each for the request and the response")
     func undisturbed() {
         self.run(to: 29)
         #expect(self.taken == 0)
@@ -97,7 +97,7 @@ struct StreamTests {
         #expect(self.responded == (healed < 3_030 ? 1 : 0) && self.failed == 1 - self.responded)
     }
 
-    @Test("the side with the shorter timeout closes the connection for both")
+    @Test("a simulated stream is closed for both sides when the shorter of their timeouts expires")
     func impatient() {
         let test = StreamTests(acceptorProfile: .local)
         test.run(to: 15)

@@ -180,7 +180,7 @@ struct GossipNodeTests {
         for node in [first, second] { await node.node.shutdown() }
     }
 
-    @Test("the advertised address can be configured")
+    @Test("a gossip node advertises the address and port that are configured for it")
     func advertise() async throws {
         let logger = Logger(label: "a") { _ in SwiftLogNoOpLogHandler() }
         let configuration = GossipConfiguration(

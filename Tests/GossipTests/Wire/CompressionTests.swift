@@ -10,7 +10,7 @@ struct CompressionTests {
         $0.innerHex.count == 1 && ($0.bytes[0] == 9 || $0.bytes[0] == 12)
     }
 
-    @Test("compressing a capture's content reproduces its bytes", arguments: captures)
+    @Test("compressing the content of a captured gossip packet reproduces the captured bytes", arguments: captures)
     func golden(packet: GoldenPacket) {
         let content = [UInt8](hex: packet.innerHex[0])
         let captured = packet.bytes[0] == 12 ? Array(packet.bytes[5...]) : packet.bytes
@@ -20,7 +20,7 @@ struct CompressionTests {
         #expect(content.isEmpty || (try? LZW.decompress(LZW.compress(content)[...], limit: 1 << 20)) == content)
     }
 
-    @Test("at least three captures are smaller than their uncompressed content")
+    @Test("at least three captured gossip packets are smaller than their uncompressed content")
     func captureCount() {
         #expect(Self.captures.count { $0.bytes.count < $0.innerHex[0].count / 2 } >= 3)
     }

@@ -34,7 +34,7 @@ struct FuzzTests {
         }
     }
 
-    @Test("corrupting any one byte of a capture causes no crash", arguments: GoldenPacket.all)
+    @Test("corrupting any one byte of a captured gossip packet causes no crash", arguments: GoldenPacket.all)
     func corruption(packet: GoldenPacket) {
         // Remove the CRC, if there is one. Otherwise it would stop the corruption before the decoders see it.
         let content = packet.bytes[0] == 12 ? Array(packet.bytes[5...]) : packet.bytes
@@ -90,7 +90,7 @@ struct FuzzTests {
         #expect(core.members.count <= core.settings.membersMax + 1)
     }
 
-    @Test("excessive decompressed size and excessive nesting are both refused")
+    @Test("a gossip packet that decompresses too far or nests too deeply is refused")
     func bomb() throws {
         // A run of one byte is LZW's best case: 4 KiB of codes make megabytes.
         let bomb = Self.compressedRun(codes: 3_800)
@@ -102,7 +102,7 @@ struct FuzzTests {
         #expect(throws: WireError.limitExceeded(.nestingDepth)) { try PacketCodec.decode(nested) }
     }
 
-    @Test("a length that exceeds the available bytes is rejected")
+    @Test("a gossip message whose declared length exceeds the available bytes is rejected")
     func claims() {
         let liars: [[UInt8]] = [
             [0x00, 0xdf, 0xff, 0xff, 0xff, 0xff], [0x00, 0x81, 0xdb, 0xff, 0xff, 0xff, 0xff],
@@ -118,7 +118,7 @@ struct FuzzTests {
         }
     }
 
-    @Test("a stream that never ends is cut off at its limit")
+    @Test("a gossip stream that exceeds its byte limit fails with an error")
     func endless() {
         var limits = WireLimits.stream
         limits.streamBytes = 10_000

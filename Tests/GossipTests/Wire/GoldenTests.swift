@@ -4,20 +4,23 @@ import Testing
 
 @Suite("Captured packets")
 struct GoldenTests {
-    @Test("all 64 captures are there")
+    @Test("all 64 captured gossip packets are loaded, and each is plain, encrypted or labelled")
     func captureCount() {
         #expect(GoldenPacket.all.count == 64)
         #expect(GoldenPacket.plain.count + GoldenPacket.encrypted.count + GoldenPacket.labelled.count == 64)
     }
 
-    @Test("a datagram decodes to what the capture says", arguments: GoldenPacket.datagrams)
+    @Test("each captured gossip datagram decodes to its expected messages", arguments: GoldenPacket.datagrams)
     func datagram(packet: GoldenPacket) throws {
         let decoded = try PacketCodec.decode(packet.bytes)
         #expect(decoded.messages.map(\.canonical) == packet.expected)
         #expect(decoded.malformedParts == 0)
     }
 
-    @Test("a stream decodes to what the capture says, whole and byte by byte", arguments: GoldenPacket.streams)
+    @Test(
+        "each captured gossip stream decodes to its expected messages, whole and byte by byte",
+        arguments: GoldenPacket.streams
+    )
     func stream(packet: GoldenPacket) throws {
         var whole = StreamDecoder()
         #expect(try whole.receive(packet.bytes).map { [$0.canonical] } == packet.expected)
@@ -54,7 +57,10 @@ struct GoldenTests {
 
     // MARK: Under a key or a label
 
-    @Test("an encrypted or labelled datagram decodes to what the capture says", arguments: GoldenPacket.sealedDatagrams)
+    @Test(
+        "each captured encrypted or labelled datagram decodes to its expected messages",
+        arguments: GoldenPacket.sealedDatagrams
+    )
     func sealedDatagram(packet: GoldenPacket) throws {
         let opened = try packet.sealing.open(packet: packet.bytes)
         if let plain = packet.plainHex { #expect(opened.hex == plain) }
@@ -64,7 +70,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "an encrypted or labelled stream decodes to what the capture says, whole and byte by byte",
+        "each captured encrypted or labelled stream decodes to its expected messages, whole and byte by byte",
         arguments: GoldenPacket.sealedStreams
     )
     func sealedStream(packet: GoldenPacket) throws {

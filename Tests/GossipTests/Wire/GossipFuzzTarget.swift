@@ -13,7 +13,7 @@ struct GossipFuzzTarget: FuzzTarget {
     private static let sealed = Sealing(label: Array("fuzz".utf8), ring: GoldenPacket.encrypted.first?.sealing.ring)
     private static let source = NodeAddress(bytes: [10, 77, 0, 1], port: 7_946)!
 
-    @Test("the seeds and regression inputs pass")
+    @Test("the gossip packet fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     @Test("an empty compressed or encrypted layer is an error, and is not continued by later input")

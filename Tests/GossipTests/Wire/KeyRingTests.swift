@@ -8,13 +8,13 @@ struct KeyRingTests {
         try #require(KeyRing.Key(bytes: [UInt8](repeating: byte, count: count)))
     }
 
-    @Test("keys have 16, 24 or 32 bytes", arguments: 0...40)
+    @Test("a cluster key is accepted only if it has 16, 24 or 32 bytes", arguments: 0...40)
     func sizes(count: Int) {
         let key = KeyRing.Key(bytes: [UInt8](repeating: 7, count: count))
         #expect((key != nil) == [16, 24, 32].contains(count))
     }
 
-    @Test("a key is appended, can be made primary, and can be removed unless it is primary")
+    @Test("a key can be added to the key ring, made primary, and removed unless it is primary")
     func rotation() throws {
         let (old, new) = (try Self.key(1), try Self.key(2))
         var ring = KeyRing(old)
@@ -30,7 +30,7 @@ struct KeyRingTests {
         #expect(throws: KeyRingError.unknownKey) { try ring.use(old) }
     }
 
-    @Test("the number of keys is limited")
+    @Test("adding a key to a full key ring fails and leaves the ring at its limit")
     func bound() throws {
         var ring = KeyRing(try Self.key(0))
         for byte in 1..<UInt8(KeyRing.countMax) { try ring.add(Self.key(byte)) }

@@ -12,7 +12,7 @@ struct NonceWindowTests {
         return bytes[...]
     }
 
-    @Test("the window remembers the latest nonces, and never holds more than twice that number")
+    @Test("the replay window remembers the latest N nonces, and never holds more than twice that number")
     func bound() {
         var window = NonceWindow(generationMax: 100)
         for number in 0..<1_000 {

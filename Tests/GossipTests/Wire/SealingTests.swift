@@ -52,7 +52,10 @@ struct SealingTests {
         return writer.ring == nil ? .notEncrypted : .wrongKey
     }
 
-    @Test("any bit flipped in a packet is refused", arguments: GoldenPacket.sealedDatagrams.filter(\.isEncrypted))
+    @Test(
+        "an encrypted gossip packet with any authenticated bit flipped is refused",
+        arguments: GoldenPacket.sealedDatagrams.filter(\.isEncrypted)
+    )
     func flippedPacket(packet: GoldenPacket) {
         // The format does not authenticate the bit that selects the encryption version.
         let version = packet.isLabelled ? packet.sealing.label.count + 2 : 0
@@ -100,7 +103,7 @@ struct SealingTests {
         if content.count >= 16 { #expect(opened(content.dropLast(2) + [2, 2]) == content.dropLast(2)) }
     }
 
-    @Test("content of any length survives a round trip, and no two packets are alike")
+    @Test("gossip content of any length survives encryption and decryption, and no two packets are alike")
     func roundTrip() throws {
         var generator = SeededGenerator(seed: 4)
         var seen: Set<[UInt8]> = []
@@ -113,7 +116,7 @@ struct SealingTests {
         }
     }
 
-    @Test("the bytes of a nonce are random and independent of each other")
+    @Test("the nonce bytes of encrypted gossip packets vary independently of each other")
     func nonceBytes() {
         var generator = SeededGenerator(seed: 5)
         let kind = Sealing(label: Self.label, ring: Self.ring)
@@ -125,7 +128,7 @@ struct SealingTests {
         }
     }
 
-    @Test("a full packet with its layers is not larger than the limit", arguments: Self.kinds)
+    @Test("a full gossip packet stays within the size limit after it is labelled and encrypted", arguments: Self.kinds)
     func packetSize(kind: Sealing) throws {
         var generator = SeededGenerator(seed: 3)
         let source = try #require(NodeAddress(bytes: [10, 0, 0, 2], port: 7_946))

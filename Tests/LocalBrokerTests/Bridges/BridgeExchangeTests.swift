@@ -20,7 +20,7 @@ struct BridgeExchangeTests {
         UnfinishedExchanges(of: state, window: window, nowMilliseconds: 10_000)
     }
 
-    @Test("only one window of QoS 2 messages without PUBREC counts as possibly sent")
+    @Test("only one send window of a bridge's QoS 2 messages without PUBREC counts as possibly sent")
     func window() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -34,7 +34,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 2).hasDropped)
     }
 
-    @Test("messages that were queued after a failover do not count as possibly sent")
+    @Test("QoS 2 messages that were queued for a bridge after a failover do not count as possibly sent")
     func failover() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -43,7 +43,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 20).packetIDs == [1, 2])
     }
 
-    @Test("identifiers in storage are found across the wraparound and a gap")
+    @Test("a bridge's possibly sent identifiers include those in storage, across a wraparound and a gap")
     func tail() {
         var state = SessionState()
         state.queue.lastPacketID = 65_533
@@ -53,7 +53,10 @@ struct BridgeExchangeTests {
         #expect(Set(self.exchanges(state, window: 20).packetIDs).isSuperset(of: [65_534, 65_535, 1, 20_000, 20_001]))
     }
 
-    @Test("identifiers are found after a failover if the whole queue is in storage", arguments: [false, true])
+    @Test(
+        "after a failover, a bridge's possibly sent identifiers are found even if its whole queue is in storage",
+        arguments: [false, true]
+    )
     func unreadQueue(isPaged: Bool) {
         var state = SessionState()
         self.append(3, to: &state)
@@ -72,7 +75,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 20).packetIDs.starts(with: [1, 2, 3]))
     }
 
-    @Test("a finished message does not hide a later one with its identifier")
+    @Test("a PUBACK reaches a message in flight even if an earlier, finished message had the same identifier")
     func reusedIdentifier() {
         var state = SessionState()
         self.append(2, qos: .atLeastOnce, to: &state)

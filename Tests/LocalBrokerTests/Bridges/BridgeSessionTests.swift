@@ -49,7 +49,7 @@ struct BridgeSessionTests {
 
     private func texts(_ numbers: Range<Int>) -> [String] { numbers.map { "\($0)" } }
 
-    @Test("QoS 0 is upgraded and queued while parked, between links and after a restart")
+    @Test("a bridge upgrades and queues QoS 0 messages while it is not forwarding, even across a restart")
     func upgrade() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         try await TestBroker.run(configuration) { test in
@@ -68,7 +68,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("without upgrades, QoS 0 is forwarded only while the window is open")
+    @Test("with QoS upgrades off, a bridge forwards QoS 0 messages only while its send window is open")
     func noUpgrade() async throws {
         var configuration = self.configuration()
         configuration.queuesAtMostOnce = true
@@ -83,7 +83,11 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a full queue follows the bridge's policy", arguments: [false, true], [false, true])
+    @Test(
+        "a full bridge queue drops the oldest or the newest messages, as its policy says",
+        arguments: [false, true],
+        [false, true]
+    )
     func fullQueue(dropsOldest: Bool, isStored: Bool) async throws {
         let policy = BridgeSessionPolicy(queueBytes: 300, dropsOldest: dropsOldest)
         try await TestBroker.run(self.configuration(policy, storage: isStored ? MemoryStorage() : nil)) { test in
@@ -96,7 +100,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("with size 0, nothing is queued while parked")
+    @Test("a bridge with a queue size of 0 queues nothing while its send window is closed")
     func noQueue() async throws {
         try await TestBroker.run(self.configuration(BridgeSessionPolicy(queueBytes: 0))) { test in
             let bridge = try await self.subscribed(test)
@@ -107,7 +111,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("an orphaned session keeps its queue and accepts nothing")
+    @Test("the session of a bridge that is no longer configured keeps its queue but accepts no new messages")
     func orphan() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage: storage)) { test in
@@ -121,7 +125,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a promoted replica follows the policies of its host")
+    @Test("a bridge session in a promoted replica follows the bridge policies of the hosting node")
     func promotedReplica() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage: storage)) { try await self.subscribed($0) }
@@ -142,7 +146,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("QoS 2 identifiers and No Local survive a restart, and a parked link retransmits nothing")
+    @Test("a bridge keeps its QoS 2 identifiers and No Local over a restart, and resends only once its window opens")
     func restart() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         var sent: [UInt16] = []
@@ -166,7 +170,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a dropped QoS 2 message that the remote may hold is released")
+    @Test("a bridge sends PUBREL for a dropped QoS 2 message that the remote broker may have received")
     func releasesDropped() async throws {
         let configuration = self.configuration(BridgeSessionPolicy(queueBytes: 15), storage: MemoryStorage())
         var packetID: UInt16 = 0
@@ -186,7 +190,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a full queue discards the expired messages behind a live one instead of a new message")
+    @Test("a full bridge queue discards expired messages, even behind a live one, instead of a new message")
     func expiredInFullQueue() async throws {
         try await TestBroker.run(self.configuration(BridgeSessionPolicy(queueBytes: 1_000))) { test in
             let bridge = try await self.subscribed(test)
@@ -204,7 +208,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a release stays owed across restarts until PUBCOMP")
+    @Test("a bridge repeats the PUBREL for a dropped message after each restart until it receives PUBCOMP")
     func storedRelease() async throws {
         let storage = MemoryStorage()
         let policy = BridgeSessionPolicy(queueBytes: 1_000, maximumAgeSeconds: 0)
@@ -226,7 +230,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("retained messages are upgraded and stored while parked, and can be resent")
+    @Test("a bridge stores retained QoS 0 messages while it is not forwarding, and can resend them on request")
     func retained() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         try await TestBroker.run(configuration) { test in
@@ -244,7 +248,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a full disk drops live QoS 0 and is reported, but drops no retained message")
+    @Test("on a full disk, a bridge drops and counts live QoS 0 messages but still queues retained ones")
     func fullDisk() async throws {
         try await TemporaryDirectory.with { directory in
             var configuration = self.configuration()
@@ -265,7 +269,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("the maximum age caps message expiry")
+    @Test("a bridge's maximum queue age drops older messages and caps the Message Expiry Interval")
     func age() async throws {
         let policy = BridgeSessionPolicy(queueBytes: 1_000, maximumAgeSeconds: 0)
         try await TestBroker.run(self.configuration(policy)) { test in
@@ -294,7 +298,10 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("incoming messages that break a limit leave the link open", arguments: [false, true])
+    @Test(
+        "a bridge stays connected when its incoming messages exceed the local broker's limits",
+        arguments: [false, true]
+    )
     func incomingLimits(allowsRetained: Bool) async throws {
         var configuration = self.configuration()
         configuration.allowsRetained = allowsRetained
@@ -328,7 +335,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a restored message waits while its identifier is in flight")
+    @Test("a restored message is not sent while another with the same packet identifier is in flight")
     func identifierCollision() {
         var log = SessionQueue()
         for (index, packetID) in [UInt16(7), 8, 7].enumerated() {

@@ -37,7 +37,7 @@ struct DurableFileTests {
         }
     }
 
-    @Test("each step reports the system's error")
+    @Test("a durable write, sync or move that fails reports the system's error code")
     func failures() async throws {
         try await TemporaryDirectory.with { directory in
             let codes: [CInt] = [
@@ -50,7 +50,7 @@ struct DurableFileTests {
         }
     }
 
-    @Test("only shared locks can be held together", arguments: [false, true])
+    @Test("two file locks can be held at the same time only if both are shared", arguments: [false, true])
     func locks(isShared: Bool) async throws {
         try await TemporaryDirectory.with { directory in
             let first = open(directory, O_RDONLY | O_CLOEXEC)

@@ -23,7 +23,7 @@ struct FileContentsTests {
         #expect { try FileContents.read(path, bytesMax: 100_000) } throws: { "\($0)".contains(reason) }
     }
 
-    @Test("an empty file is empty")
+    @Test("reading /dev/null returns no bytes and no error")
     func empty() throws {
         #expect(try FileContents.read("/dev/null") == [])
     }

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The lines of a file")
 struct FileLinesTests {
-    @Test("line endings and whitespace are those of Unicode")
+    @Test("a text file is split and trimmed at exactly the Unicode newline and whitespace characters")
     func unicode() {
         for code in UInt32(1)...0x3100 {
             guard let scalar = Unicode.Scalar(code) else { continue }
@@ -21,7 +21,7 @@ struct FileLinesTests {
         }
     }
 
-    @Test("comments and blank lines are skipped but counted")
+    @Test("a file's comments and blank lines are skipped, but count towards the line numbers")
     func numbers() {
         let numbers: [Int] = FileLines("a\r\n\r\n  # b\r \nc").map { $0.number }
         #expect(numbers == [1, 5])

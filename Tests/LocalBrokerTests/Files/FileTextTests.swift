@@ -25,14 +25,14 @@ struct FileTextTests {
         [0x23, 0x20, 0x47, 0x72, 0xFC, 0xDF, 0x65], [0xFF], [0xC3], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0x41, 0x42, 0],
     ]
 
-    @Test("invalid text is detected, and is written back unchanged", arguments: corrupt)
+    @Test("invalid UTF-8 in a text file is detected, and is written back unchanged", arguments: corrupt)
     func corruption(bytes: [UInt8]) {
         let text = FileText.decode(Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
         #expect(FileText.isCorrupt(text))
         #expect(FileText.encode(text) == Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
     }
 
-    @Test("invalid text is tolerated in comments, and reported with its line number elsewhere")
+    @Test("invalid UTF-8 is tolerated in a file's comments, and reported with its line number elsewhere")
     func comment() throws {
         let latin: [UInt8] = [0x47, 0x72, 0xFC, 0xDF, 0x65]
         let comment = FileText.decode(Array("a\n  # ".utf8) + latin + Array("\r\nb\n".utf8))

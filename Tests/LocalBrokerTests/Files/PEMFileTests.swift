@@ -27,7 +27,7 @@ struct PEMFileTests {
         #expect(try file.blocks.map { try $0.text() } == [Self.block, Self.block])
     }
 
-    @Test("long lines are wrapped at the 64 characters that libraries require")
+    @Test("a PEM block with long lines is rewrapped at 64 characters")
     func longLine() throws {
         let digits = String(repeating: "AAEC", count: 40)
         let text = try #require(PEMFile("-----BEGIN A-----\n\(digits)\n-----END A-----").blocks.first).text()
@@ -121,7 +121,7 @@ struct PEMFileTests {
         ("", "expected a line like '-----BEGIN PRIVATE KEY-----'"),
     ]
 
-    @Test("an unusable key is reported with the cause and the remedy", arguments: wrongKeys)
+    @Test("an unusable TLS private key is reported with its file and the cause", arguments: wrongKeys)
     func wrongKey(text: String, reason: String) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -132,7 +132,7 @@ struct PEMFileTests {
         }
     }
 
-    @Test("a chain is ordered by following the issuers")
+    @Test("a certificate chain is ordered so that each certificate is followed by its issuer")
     func order() throws {
         func name(_ text: String) throws -> DistinguishedName { try DistinguishedName { CommonName(text) } }
         func names(_ pairs: [(String, String)]) throws -> [CertificateChain.Names] {

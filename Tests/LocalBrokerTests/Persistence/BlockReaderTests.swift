@@ -16,7 +16,7 @@ struct BlockReaderTests {
     }
 
     @Test(
-        "reading the log back from the medium does not make later appends write much more",
+        "verifying the change log against the disk at most triples the bytes that later appends write",
         .enabled(if: FileManager.default.fileExists(atPath: Self.counters))
     )
     func appendsAfterCheck() throws {

@@ -132,7 +132,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("each start has a higher boot epoch")
+    @Test("each start of a broker has a higher boot epoch than the stored one, even if that is in the future")
     func bootEpochs() async throws {
         let storage = MemoryStorage()
         let ahead = BrokerShared.wallClock() + 1_000_000
@@ -147,7 +147,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("only the positions of the 256 most recent peers are kept")
+    @Test("the broker keeps the stored link positions of only the 256 most recent peers")
     func positions() async throws {
         let storage = MemoryStorage()
         let positions = (1...1500).map { PeerPosition(name: "n\($0)", epoch: UInt64($0), stream: 1, sequence: 2) }
@@ -264,7 +264,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("acknowledgements keep the order of the messages")
+    @Test("acknowledgements keep the order of their messages even if an earlier one waits for storage")
     func order() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

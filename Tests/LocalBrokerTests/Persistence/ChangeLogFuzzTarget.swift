@@ -8,7 +8,7 @@ import Testing
 struct ChangeLogFuzzTarget: FuzzTarget {
     private static let generation: UInt64 = 1 << 63 | 7
 
-    @Test("the seeds and regression inputs pass")
+    @Test("the change log fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     static func seeds() throws -> [[UInt8]] {

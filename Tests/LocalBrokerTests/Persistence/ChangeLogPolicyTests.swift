@@ -33,7 +33,7 @@ struct ChangeLogPolicyTests {
         #expect(policy.mustSyncCommit(now: self.now))
     }
 
-    @Test("the file grows in steps, and its size and keys are bounded")
+    @Test("the change log's file grows in steps, and the log refuses writes beyond its byte and key limits")
     func bounds() {
         let policy = self.policy()
         #expect(policy.fileSize(from: 0, toAppend: 1) == 16_384)

@@ -65,7 +65,7 @@ struct ChangeLogRecoveryTests {
         return topics
     }
 
-    @Test("small writes and reads leave the tables unchanged, and closing applies and removes the log")
+    @Test("small writes go only to the change log, and closing the storage applies and removes that log")
     func lifecycle() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a", isDurable: true)
@@ -82,7 +82,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a write torn at any offset is lost completely, and earlier writes are kept")
+    @Test("a change log write that is torn at any offset is lost completely, and earlier writes are kept")
     func torn() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -97,7 +97,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("records of an earlier generation are not replayed")
+    @Test("recovery does not replay change log records of an earlier generation")
     func stale() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -109,7 +109,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a full log is reused")
+    @Test("a full change log is reused without exceeding its capacity or losing a write")
     func reuse() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -120,7 +120,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a row that is replaced and then deleted in the log is deleted from its table")
+    @Test("a row that is replaced and then deleted in the change log is deleted from its table")
     func replacedRow() async throws {
         try await LoggingDirectory.with { node in
             let deliveries = (UInt64(1)...9).map { StoredValue.delivery(.test(message: $0, size: 1)) }
@@ -136,7 +136,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a failed append stores nothing, and the next write commits the earlier ones")
+    @Test("a failed append to the change log stores nothing, and the next write commits the earlier ones")
     func failedAppend() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -152,7 +152,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a record whose sync failed is not replayed, and the next write is a synced commit")
+    @Test("a change log record whose sync failed is not replayed, and the next write is a synced commit")
     func failedSync() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a", isDurable: true)
@@ -168,7 +168,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a write whose sync finds the disk full is committed to the tables")
+    @Test("a write is committed to the database tables if syncing the change log finds the disk full")
     func syncWithoutSpace() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -211,7 +211,10 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a commit that does not fit keeps the logged changes", arguments: [false, true])
+    @Test(
+        "a commit that fails on a full database loses none of the changes in the change log",
+        arguments: [false, true]
+    )
     func full(usesReserve: Bool) async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -228,7 +231,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a missing log is reported once")
+    @Test("a missing change log is reported only at the first start after it was lost")
     func missing() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -280,7 +283,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("format 2 is readable without a migration, and a migration is visible in the file's header at once")
+    @Test("a database of format 2 is readable without a migration, and its header shows a migration at once")
     func migration() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")

@@ -13,7 +13,10 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("reading through the overlay and applying it both match applying each change", arguments: UInt64(1)...4)
+    @Test(
+        "an overlay of unapplied changes gives the same rows, read or applied, as applying each change directly",
+        arguments: UInt64(1)...4
+    )
     func model(seed: UInt64) {
         var random = RandomChanges(seed: seed)
         var base = PlainStorage()
@@ -34,7 +37,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("every short sequence of retained changes respects the timestamps")
+    @Test("the change overlay respects retained timestamps in every sequence of three puts and deletions")
     func stamps() {
         let key = StorageKey.retained(topic: [116])
         for sequence in 0..<(7 * 7 * 7) {

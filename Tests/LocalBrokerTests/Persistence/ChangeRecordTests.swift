@@ -38,7 +38,7 @@ struct ChangeRecordTests {
         ChangeLogReplay(log, generation: Self.generation, commits: 5)
     }
 
-    @Test("every kind of change is decoded as it was encoded")
+    @Test("every kind of storage change survives a round trip through a change log record")
     func roundTrip() {
         let values = StorageSamples.extremes
         let writes: [[StorageChange]] = [
@@ -48,7 +48,7 @@ struct ChangeRecordTests {
         #expect(self.replay(self.records(writes).flatMap { $0 }).writes == writes)
     }
 
-    @Test("the format is stable")
+    @Test("change log records of format 3 still decode, and format 4 encodes to its expected bytes")
     func format() {
         let changes: [StorageChange] = [.put(.retained("a", "first", stamp: 300))]
         let format3: [UInt8] = [
@@ -62,7 +62,7 @@ struct ChangeRecordTests {
         #expect(ChangeRecord.encode(changes, generation: 1 << 63 | 1, at: 0, followsSync: true) == format4)
     }
 
-    @Test("a write torn at any offset leaves exactly the complete records before it, and is not corruption")
+    @Test("a change log torn at any offset replays exactly its complete records, and does not count as corrupt")
     func torn() {
         let records = self.records(Self.writes, areSynced: false)
         let log: [UInt8] = records.flatMap { $0 }
@@ -84,7 +84,7 @@ struct ChangeRecordTests {
         }
     }
 
-    @Test("a flipped bit loses at most its record, and the loss is always reported")
+    @Test("a flipped bit in the change log loses at most one record, and the loss is always reported")
     func flipped() {
         let records = self.records(Self.writes)
         let intact: [UInt8] = records.flatMap { $0 }
@@ -101,13 +101,13 @@ struct ChangeRecordTests {
         }
     }
 
-    @Test("a record is invalid at another offset")
+    @Test("a change log record that has been moved to another offset is not replayed")
     func moved() {
         #expect(self.replay(self.records(Self.writes).dropFirst().flatMap { $0 }).writes.isEmpty)
     }
 
     @Test(
-        "a log that is ahead of its database shows corruption only if its commit was synced",
+        "a change log that is ahead of its database shows corruption only if its commit was synced",
         arguments: [false, true]
     )
     func ahead(isSynced: Bool) {
@@ -121,7 +121,7 @@ struct ChangeRecordTests {
         #expect(ChangeLogReplay(log, generation: 0, commits: 0).condition == .complete)
     }
 
-    @Test("truncated changes and unknown tags are rejected")
+    @Test("the change log's decoder rejects truncated changes and unknown tags")
     func malformed() {
         for value in StorageSamples.extremes {
             var encoder = ChangeEncoder()

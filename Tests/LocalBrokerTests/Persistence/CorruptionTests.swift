@@ -29,7 +29,10 @@ struct CorruptionTests {
         }
     }
 
-    @Test("a change to any column is noticed, and costs only its row", arguments: StorageTable.allCases)
+    @Test(
+        "corruption of any database column is detected, and only the affected row is lost",
+        arguments: StorageTable.allCases
+    )
     func alteredColumn(table: StorageTable) async throws {
         let layout = TableLayout.of(table)
         let kept = StoredValue.retained("intact", "x", stamp: 1)
@@ -72,7 +75,7 @@ struct CorruptionTests {
     }
 
     @Test(
-        "only the rows in zeroed pages are lost",
+        "if database pages are zeroed, only the rows in those pages are lost",
         arguments: [StorageTable.messages, .retained, .settings, .subscriptions].flatMap { table in
             // Text keys are too sparse for a search between the first or last page and another corrupt one.
             let ends = table == .settings ? [[1], [2_000]] : [[1, 1_000], [1_000, 2_000]]
@@ -159,7 +162,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("only the files of the last repair are kept")
+    @Test("after repeated database repairs, only the last corrupt file is kept")
     func boundedCopies() async throws {
         try await TemporaryDirectory.with { directory in
             for _ in 0..<3 {
@@ -189,7 +192,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("the checksum is stable")
+    @Test("the row checksum has a fixed value, which is the same in SQL and in Swift")
     func format() throws {
         let checksum = try Database(path: ":memory:").integer("SELECT row_checksum(7, 'a topic name', x'0102', NULL)")
         #expect(checksum == Int(RowChecksum.of([.integer(7), .text("a topic name"), .blob([1, 2]), .null])))
@@ -201,7 +204,7 @@ struct CorruptionTests {
 struct HealthTrackerTests {
     private let start = ContinuousClock.now
 
-    @Test("a call that does not return counts as failing after 10 s, and a large one later")
+    @Test("storage counts as failing when a call has not returned for 10 s, or for longer if the call is large")
     func blocked() {
         var tracker = HealthTracker()
         tracker.onCallStarted(bytes: 100, now: self.start)
@@ -215,7 +218,7 @@ struct HealthTrackerTests {
         #expect(tracker.health(at: self.start + .seconds(70)) == .working)
     }
 
-    @Test("a fault lasts from its first failure until the same operation succeeds")
+    @Test("storage counts as failing from an operation's first failure until the same operation succeeds")
     func fault() {
         var tracker = HealthTracker()
         tracker.onFailure(.checkpoint, reason: "first", now: self.start)
@@ -226,7 +229,7 @@ struct HealthTrackerTests {
         #expect(tracker.health(at: self.start + .seconds(20)) == .working)
     }
 
-    @Test("a failed read that is not repeated is forgotten")
+    @Test("storage counts as working again a few seconds after a single failed read")
     func read() {
         var tracker = HealthTracker()
         tracker.onFailure(.read, reason: "error", now: self.start)

@@ -39,7 +39,7 @@ struct DatabaseLogTests {
         return found
     }
 
-    @Test("a copy of a new database without its log is reported as incomplete, not as empty")
+    @Test("a copy of a new database without its write-ahead log is reported as incomplete, not as empty")
     func newWithoutLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -52,7 +52,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a copy that lacks the writes since the last checkpoint is detected")
+    @Test("a database copied without its write-ahead log is reported as incomplete")
     func withoutLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -66,7 +66,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a copy that includes its log is complete")
+    @Test("a database copied with its write-ahead log has all its rows")
     func withLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -89,7 +89,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("an empty log counts as a missing one")
+    @Test("a database with an empty write-ahead log is reported as lacking its log")
     func emptyLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -152,7 +152,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("periodic checkpoints keep the log small")
+    @Test("periodic checkpoints keep SQLite's write-ahead log small")
     func moved() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Storage of deep queues")
 struct DeepQueueStorageTests {
-    @Test("message counts agree with a dictionary")
+    @Test("MessageCounts detects each message's first and last reference, as a dictionary of counts does")
     func counts() {
         var random = SplitMix64(seed: 1)
         var counts = MessageCounts()
@@ -54,7 +54,7 @@ struct DeepQueueStorageTests {
         #expect(largest < 2_100)
     }
 
-    @Test("a requested sync covers earlier writes and is repeated after a failure")
+    @Test("a requested storage sync covers earlier writes, and is retried after a failure")
     func requestedSync() async throws {
         try await WriterBench.run(.os) { bench async throws in
             bench.submit(1)

@@ -30,7 +30,7 @@ struct DeletedSpaceTests {
     private static let recordBytes = 100_000
 
     @Test(
-        "deleted data counts as free space once it exceeds the log's capacity",
+        "deleted data counts as free space once it exceeds the change log's capacity",
         arguments: Deletion.allCases,
         [false, true]
     )

@@ -18,7 +18,7 @@ struct DiskSpaceTests {
         return space
     }
 
-    @Test("messages may use freed pages, but not the reserve")
+    @Test("messages may use the database's free pages, but not the reserved disk space")
     func writable() {
         #expect(self.space(free: 2).writable == 0)
         #expect(self.space(free: 3).writable == Self.mebibyte)
@@ -59,7 +59,7 @@ struct DiskSpaceTests {
         #expect(!budget.isFull)
     }
 
-    @Test("a message is deleted after its deliveries")
+    @Test("when the disk reserve separates deletions from other changes, deliveries precede their message")
     func deletionOrder() {
         let message = StorageChange.delete(.message(1))
         let delivery = StorageChange.delete(.delivery(session: 1, message: 1))

@@ -92,7 +92,10 @@ struct LazyWriteTests {
         case ticket, group, read, sync, shutdown
     }
 
-    @Test("low-priority changes are written together and in order", arguments: Trigger.allCases)
+    @Test(
+        "low-priority storage changes are combined into one write that has the latest value",
+        arguments: Trigger.allCases
+    )
     func flush(trigger: Trigger) async throws {
         try await ManualWriter.run { bench async throws in
             for value in 1...50 {
@@ -188,7 +191,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("an immediate wake-up does not depend on the timer's loop", .timeLimit(.minutes(5)))
+    @Test("the storage writer wakes immediately even if its timer's event loop is not running", .timeLimit(.minutes(5)))
     func immediateWakeUp() async {
         let loop = NIOAsyncTestingEventLoop()
         let alarm = WriterAlarm()
@@ -198,7 +201,7 @@ struct LazyWriteTests {
         await loop.shutdownGracefully()
     }
 
-    @Test("the storage thread runs its task and its timers")
+    @Test("the storage thread runs its task on its own event loop, where the writer's timers fire")
     func thread() async {
         await StorageThread.run { loop in
             #expect(loop.inEventLoop && BlockingTask.isCurrent)

@@ -30,7 +30,7 @@ struct PendingChangesTests {
         #expect(changes.contains(.put(.message(Stored.Message(number: 7, record: [7])))))
     }
 
-    @Test("a message that is delivered before the next write is never written")
+    @Test("a pending message that is delivered before the next storage write leaves nothing to write")
     func delivered() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 7))
@@ -39,7 +39,7 @@ struct PendingChangesTests {
         #expect(pending.isEmpty)
     }
 
-    @Test("a message is deleted with its last delivery")
+    @Test("a stored message is deleted together with its last delivery")
     func lastSession() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 7))
@@ -78,7 +78,7 @@ struct PendingChangesTests {
         #expect(pending.take().contains(.delete(.message(7))))
     }
 
-    @Test("an ended session's tail is deleted in pages, and then its remaining rows")
+    @Test("an ended session's stored queue is deleted in pages, and then its remaining rows")
     func endedSession() {
         var pending = PendingChanges()
         for message in 1...3 { pending.add(self.enqueue(1, UInt64(message))) }
@@ -101,7 +101,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteSession(1)])
     }
 
-    @Test("only the last value of a key is written")
+    @Test("of several pending values for one storage key, only the last is written")
     func lastValue() {
         var pending = PendingChanges()
         pending.add(.put(self.setting("a")))
@@ -139,7 +139,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteRetained(topic: Self.topic, stamp: 5)])
     }
 
-    @Test("messages that were only enqueued are written in order")
+    @Test("pending messages that have not been delivered are written to storage in the order of their numbers")
     func journal() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 1))

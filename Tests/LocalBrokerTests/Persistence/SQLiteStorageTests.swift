@@ -20,7 +20,7 @@ struct SQLiteStorageTests {
         try await storage.close()
     }
 
-    @Test("written values are present after reopening")
+    @Test("values written to SQLite storage are present after it is reopened")
     func reopened() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 5)
@@ -50,7 +50,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a missing directory is created")
+    @Test("opening the storage creates a missing data directory")
     func newDirectory() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory + "/new", 1)
@@ -58,7 +58,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a directory in use is refused")
+    @Test("opening the storage fails if its data directory is already in use")
     func directoryInUse() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -69,7 +69,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a path that is a file or has no parent directory is refused")
+    @Test("opening the storage fails if the data directory is a file or has no parent directory")
     func noDirectory() async throws {
         try await TemporaryDirectory.with { directory in
             let path = directory + "/file"
@@ -146,7 +146,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("only a durable write is synced")
+    @Test("SQLite storage uses full sync only for a write that is marked as durable")
     func durability() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)

@@ -175,7 +175,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 2, position: 2))
     }
 
-    @Test("a round trip is learned from a message that is not deferred")
+    @Test("a subscriber's round-trip time is measured on a message whose storage write is not deferred")
     func learning() async throws {
         _ = try await self.run { driver in
             driver.receive(for: "slow")

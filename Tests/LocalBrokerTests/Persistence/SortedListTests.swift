@@ -15,7 +15,7 @@ struct SortedListTests {
         return elements
     }
 
-    @Test("elements stay sorted under random insertions and removals", arguments: 1...3)
+    @Test("a sorted list stays sorted under random insertions and removals", arguments: 1...3)
     func order(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var list = SortedList<Int>()
@@ -42,7 +42,7 @@ struct SortedListTests {
         #expect(self.elements(list) == plain)
     }
 
-    @Test("removing most elements merges the leaves")
+    @Test("a sorted list merges its leaves when most elements are removed")
     func room() {
         var list = SortedList<Int>()
         for number in 0..<12_800 { list.insert(number, at: list.lowerBound { $0 < number }) }

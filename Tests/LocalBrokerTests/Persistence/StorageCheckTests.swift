@@ -34,7 +34,7 @@ struct StorageCheckTests {
         Fault(testDescription: "another program's database") { try Self.make($0, "CREATE TABLE theirs (a)") },
     ]
 
-    @Test("a check reports the same error as a start", arguments: Self.faults)
+    @Test("checking a faulty data directory reports the same error as opening it", arguments: Self.faults)
     func sameAsStart(fault: Fault) async throws {
         try await TemporaryDirectory.with { directory in
             let path = try fault.make(directory)
@@ -44,7 +44,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("a check creates no files")
+    @Test("checking an empty or missing data directory creates no files")
     func makesNothing() async throws {
         try await TemporaryDirectory.with { directory in
             try SQLiteStorage.check(directory: directory)
@@ -53,7 +53,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("a check reports a directory as in use and leaves it unchanged")
+    @Test("checking a data directory that is in use reports that and leaves it unchanged")
     func inUse() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -72,7 +72,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("a corrupt database does not fail the check")
+    @Test("checking a data directory does not fail on a corrupt database")
     func corrupt() async throws {
         try await TemporaryDirectory.with { directory in
             for content in ["", "no database", String(repeating: "x", count: 5_000)] {

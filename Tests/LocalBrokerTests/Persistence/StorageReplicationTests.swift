@@ -111,7 +111,7 @@ struct StorageReplicationTests {
 
     // MARK: Batches
 
-    @Test("batches are numbered without gaps and exclude data that is not replicated")
+    @Test("replication batches are numbered without gaps and exclude data that is not replicated")
     func batches() async throws {
         let replication = TestReplication()
         try await self.run(replication) { bench async throws in
@@ -135,7 +135,7 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("a write produces a batch only once it succeeds")
+    @Test("a storage write produces a replication batch only once it succeeds")
     func failure() async throws {
         let replication = TestReplication()
         try await self.run(replication) { bench async throws in
@@ -150,7 +150,7 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("the writer finishes only after the replicas have the last batch")
+    @Test("the storage writer finishes only after the replicas have the last batch")
     func end() async throws {
         let replication = TestReplication()
         replication.hold()
@@ -207,7 +207,7 @@ struct StorageReplicationTests {
 
     // MARK: Pages
 
-    @Test("pages are read one at a time, even if nothing is written")
+    @Test("the storage writer reads a replica's pages one at a time, even if nothing is being written")
     func pages() async throws {
         let replication = TestReplication(pageOf: 2)
         let bench = WriterBench(.always)
@@ -227,7 +227,7 @@ struct StorageReplicationTests {
         await task.value
     }
 
-    @Test("reading pages writes nothing")
+    @Test("reading pages to fill a replica causes no storage write")
     func onlyReading() async throws {
         let replication = TestReplication(pageOf: 2)
         try await WriterBench.run(.interval(milliseconds: 0)) { bench async throws in
@@ -241,7 +241,7 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("paging through a table ends even if rows are constantly appended")
+    @Test("a replica fill finishes paging through a table even if rows are constantly appended")
     func growing() async throws {
         let replication = TestReplication(pageOf: 100)
         let bench = WriterBench(.always)

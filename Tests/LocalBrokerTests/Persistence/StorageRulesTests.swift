@@ -9,14 +9,14 @@ import Testing
 /// core busy for a moment.
 @Suite("The conformance check for storages", .serialized)
 struct StorageRulesTests {
-    @Test("the in-memory storage passes the check")
+    @Test("the in-memory storage passes the storage conformance check")
     func memory() async throws {
         try await StorageRules.check(outlivesClosing: false) { MemoryStorage() }
         let storage = MemoryStorage()
         try await StorageRules.check { storage }
     }
 
-    @Test("the SQLite storage passes the check and is left empty")
+    @Test("the SQLite storage passes the storage conformance check and is left empty")
     func sqlite() async throws {
         try await TemporaryDirectory.with { directory in
             try await StorageRules.check { try await SQLiteStorage.open(directory: directory) }
@@ -249,7 +249,7 @@ struct StorageRulesTests {
     ]
 
     @Test(
-        "each kind of faulty storage is detected and reported",
+        "the storage conformance check detects and reports each kind of faulty storage",
         arguments: [Self.readFaults, Self.writeFaults].flatMap { $0.prefix(TestEnvironment.scaled(2, full: .max)) }
     )
     func fault(fault: Fault) async throws {
@@ -257,7 +257,7 @@ struct StorageRulesTests {
         #expect(broken?.rules.contains { $0.contains(fault.sentence) } == true, "\(broken.map { "\($0)" } ?? "")")
     }
 
-    @Test("a write that is not atomic is detected")
+    @Test("the storage conformance check detects a write that is not atomic")
     func parts() async throws {
         let isFirst = Atomic(true)
         let isSeen = Atomic(false)
@@ -279,7 +279,7 @@ struct StorageRulesTests {
         #expect(broken?.rules.count == 1 && broken?.rules.first?.contains("25 of 50 messages") == true)
     }
 
-    @Test("a storage that loses data on closing, or cannot be reopened, is detected")
+    @Test("the storage conformance check detects a storage that loses data on closing or cannot be reopened")
     func reopened() async throws {
         let forgetful = await #expect(throws: StorageRules.Broken.self) {
             try await StorageRules.check { MemoryStorage() }
@@ -297,7 +297,7 @@ struct StorageRulesTests {
         )
     }
 
-    @Test("a storage that is not empty is refused and left unchanged")
+    @Test("the storage conformance check refuses a storage that is not empty, and leaves it unchanged")
     func inUse() async throws {
         let storage = MemoryStorage()
         try await storage.write([.put(.delivery(.test(message: 1)))], isDurable: true)

@@ -91,7 +91,7 @@ struct StorageTests {
     ]
 
     @Test(
-        "values are read as they were written, in the order of their keys",
+        "a storage returns values as they were written, in the order of their keys",
         arguments: Kind.allCases,
         StorageTable.allCases
     )
@@ -106,7 +106,7 @@ struct StorageTests {
         }
     }
 
-    @Test("messages are found by their numbers", arguments: Kind.allCases)
+    @Test("a storage looks up messages by their numbers, and skips numbers that do not exist", arguments: Kind.allCases)
     func messages(kind: Kind) async throws {
         try await self.run(kind) { storage in
             let all = (UInt64(1)...500).map { Stored.Message(number: $0, record: [UInt8(truncatingIfNeeded: $0)]) }
@@ -117,7 +117,11 @@ struct StorageTests {
         }
     }
 
-    @Test("a deletion removes only its own value", arguments: Kind.allCases, StorageTable.allCases)
+    @Test(
+        "deleting a key from a storage leaves all other values in place",
+        arguments: Kind.allCases,
+        StorageTable.allCases
+    )
     func deletion(kind: Kind, table: StorageTable) async throws {
         let values = try #require(Self.values[table])
         try await self.run(kind) { storage in
@@ -127,7 +131,7 @@ struct StorageTests {
         }
     }
 
-    @Test("a put replaces the previous value of its key", arguments: Kind.allCases)
+    @Test("writing an existing storage key replaces its previous value", arguments: Kind.allCases)
     func replacement(kind: Kind) async throws {
         try await self.run(kind) { storage in
             try await storage.write([.put(.delivery(.test(message: 1)))], isDurable: true)

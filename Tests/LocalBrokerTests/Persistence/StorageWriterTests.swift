@@ -8,7 +8,7 @@ import Testing
 /// Tests batched writes and the results that their tickets get.
 @Suite("Writing in batches")
 struct StorageWriterTests {
-    @Test("a ticket succeeds once its changes are stored")
+    @Test("the storage writer acknowledges a submission once its changes are stored")
     func ticket() async throws {
         try await WriterBench.run { bench async throws in
             bench.submit(1)
@@ -17,7 +17,7 @@ struct StorageWriterTests {
         }
     }
 
-    @Test("submissions that arrive during a write are combined into the next one")
+    @Test("submissions that arrive during a storage write are combined into the next write")
     func together() async throws {
         try await WriterBench.run { bench async throws in
             bench.storage.hold()
@@ -50,7 +50,7 @@ struct StorageWriterTests {
         }
     }
 
-    @Test("pending changes are written before the writer finishes")
+    @Test("pending changes are written before the storage writer finishes")
     func end() async throws {
         let bench = WriterBench(.os)
         bench.submit(1)

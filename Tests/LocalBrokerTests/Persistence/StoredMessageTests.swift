@@ -207,7 +207,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("nothing of an ended session is left")
+    @Test("a clean start deletes the old session and its subscriptions, deliveries and messages from storage")
     func endedSession() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -299,7 +299,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a message that is delivered before the next write is never written")
+    @Test("a message that its subscriber acknowledges before the next storage write is never written")
     func delivered() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 1)) { broker async throws in

@@ -91,7 +91,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(adding, from: source)) == [1, 2])
     }
 
-    @Test("a shard's submissions keep their order")
+    @Test("a shard's storage submissions keep their order while an earlier one waits for its group")
     func order() {
         var queue = SubmissionQueue(shards: 2)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)
@@ -119,7 +119,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(4, self.group(1)), from: 2)) == [1, 2, 3, 4])
     }
 
-    @Test("one submission may be a part of several groups")
+    @Test("a storage submission that belongs to two groups waits until both are complete")
     func severalGroups() {
         var queue = SubmissionQueue(shards: 3)
         #expect(queue.add(self.submission(1, self.group(1), self.group(2)), from: 0).isEmpty)

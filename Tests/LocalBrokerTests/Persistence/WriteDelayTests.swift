@@ -9,7 +9,7 @@ struct WriteDelayTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
     private let delivered = JournalEntry.delete(.delivery(session: 1, message: 1))
 
-    @Test("the delay runs from the first pending change")
+    @Test("the write delay is measured from the first pending change, not from the latest")
     func due() {
         var delay = WriteDelay(milliseconds: 100)
         let waits = [0, 99, 100].map { delay.admits([self.delivered], now: self.start + .milliseconds($0)) }

@@ -250,7 +250,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "an anomaly is only counted during overlapping faults or the failure of a node without a disk",
+        "the checker tolerates an anomaly only during overlapping faults or the failure of a node without a disk",
         arguments: ["none", "single", "successive", "overlapping", "no disk", "recovered", "script"]
     )
     func counting(variant: String) throws {

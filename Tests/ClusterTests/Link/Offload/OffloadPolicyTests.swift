@@ -21,7 +21,7 @@ struct OffloadPolicyTests {
         #expect(self.segments([(self.limits.busyBytes, 0), (small, 0), (small + 1, 0)]) == [true, false, true])
     }
 
-    @Test("a connection that writes enough bytes in one period counts as busy until the next period ends")
+    @Test("a link connection that writes enough bytes in one period counts as busy until the next period ends")
     func busy() {
         let half = self.limits.busyBytes / 2
         let large = self.limits.segmentBytesMin
@@ -29,7 +29,10 @@ struct OffloadPolicyTests {
         #expect(self.segments([(half, 0), (half, 99), (large, 199), (large, 200)]) == [false, true, true, false])
     }
 
-    @Test("other loops get equal shares, and the link loop a smaller one", arguments: [2, 4, 8])
+    @Test(
+        "link jobs are spread equally over the other event loops, and the link loop gets a smaller share",
+        arguments: [2, 4, 8]
+    )
     func shares(loops: Int) {
         var rotation = WorkerRotation(loops: loops)
         var counts = Array(repeating: 0, count: loops)
@@ -43,7 +46,7 @@ struct OffloadPolicyTests {
         #expect(Set(counts.dropFirst()) == [3 * loops])
     }
 
-    @Test("a loop with too many unfinished jobs is skipped until it finishes one")
+    @Test("an event loop with too many unfinished link jobs gets no more until it finishes one")
     func stalledLoops() {
         var rotation = WorkerRotation(loops: 3)
         let first: [Int] = (0..<100).map { _ in rotation.next() }

@@ -10,12 +10,12 @@ import Testing
 struct OrderedJobsTests {
     private func results(_ jobs: OrderedJobs<Int>) -> [Int] { Array(AnyIterator(jobs.next)) }
 
-    @Test("a node with one loop has no workers")
+    @Test("a node with a single event loop creates no link workers")
     func oneLoop() {
         #expect(LinkWorkers(loops: [EmbeddedEventLoop()], broker: nil, limits: OffloadLimits()) == nil)
     }
 
-    @Test("results keep the order of submission, and only the oldest wakes the connection")
+    @Test("offloaded link jobs return results in submission order, and only the oldest wakes the connection")
     func order() throws {
         try ManualWorkers.with { manual in
             var wakeUps = 0
@@ -33,7 +33,7 @@ struct OrderedJobsTests {
     }
 
     @Test(
-        "finished jobs count against the window until their results are taken, even empty ones",
+        "finished link jobs, even empty ones, count against the job window until their results are taken",
         arguments: [(0, 64), (262_144, 4)]
     )
     func window(bytes: Int, count: Int) throws {

@@ -81,7 +81,7 @@ struct ParallelCompressionTests {
         }
     }
 
-    @Test("the single frame of a sender without workers is read")
+    @Test("parallel decompression reads the single zstd frame of a sender that has no workers")
     func singleFrame() throws {
         var generator = SplitMix64(seed: 1)
         let raw = self.piece(300_000, &generator)
@@ -91,7 +91,7 @@ struct ParallelCompressionTests {
     }
 
     @Test(
-        "corrupt frames are rejected",
+        "link decompression rejects a corrupt zstd frame, with or without workers",
         arguments: [
             // A wrong magic number.
             "29 b5 2f fd 20 02 11 00 00 61 62",
@@ -115,7 +115,10 @@ struct ParallelCompressionTests {
         #expect(throws: LinkError.self) { try self.decompress(wire, isParallel: isParallel, &generator) }
     }
 
-    @Test("a corrupt byte causes neither a crash nor an endless loop", arguments: Self.seeds)
+    @Test(
+        "a corrupt byte in a compressed link stream causes neither a crash nor an endless loop",
+        arguments: Self.seeds
+    )
     func corrupted(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let wire = try self.compress([20, 1_000, 1_000, 20, 1_000], &generator).wire
@@ -131,7 +134,10 @@ struct ParallelCompressionTests {
         }
     }
 
-    @Test("highly compressed input is expanded only as far as the window", arguments: [true, false])
+    @Test(
+        "parallel decompression expands highly compressed input only until its job window is full",
+        arguments: [true, false]
+    )
     func bounded(isStream: Bool) throws {
         let zeros = ByteBuffer(repeating: 0, count: ZstdSegmentCodec.bytesMax)
         let segment = try self.segment(zeros)

@@ -38,7 +38,7 @@ struct ParallelMatcherTests {
         return decoder
     }
 
-    @Test("a small batch is not delayed, and no frame overtakes one that is being matched")
+    @Test("parallel matching does not delay a small batch, and no link frame overtakes one that is being matched")
     func order() async throws {
         try await self.run { workers in
             var shift: Int64 = 0
@@ -75,7 +75,7 @@ struct ParallelMatcherTests {
         }
     }
 
-    @Test("the limit on routes applies to a whole group of frames")
+    @Test("parallel matching applies its limit on routes to a whole group of link frames, not to each frame")
     func routeLimit() async throws {
         try await self.run(routes: UInt32(RoutedBatch.routesMax / 64)) { workers in
             let created = ParallelMatcher(workers: workers, expiryShift: { 0 }, onReady: {})

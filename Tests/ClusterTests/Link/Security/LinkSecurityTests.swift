@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Link security")
 struct LinkSecurityTests {
-    @Test("each key is tried once, in order")
+    @Test("a link's initiator tries each cluster key once, in order, while the peer does not recognize them")
     func keyChoice() {
         var choice = LinkKeyChoice()
         var tried = [choice.index]

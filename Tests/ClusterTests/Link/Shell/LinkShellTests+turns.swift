@@ -30,7 +30,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a burst that takes many turns is never in memory as a whole")
+    @Test("a 2 MB burst of control messages is processed with less than 512 KiB buffered at a time")
     func burstMemory() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -95,7 +95,7 @@ extension LinkShellTests {
         #expect(budget.isSpent)
     }
 
-    @Test("many short retained messages use up a turn")
+    @Test("a batch of many short retained messages uses up the link loop's budget for one turn")
     func retainedBudget() {
         var budget = IntakeBudget()
         let batch = RecordBatch(count: 1_500, sequenced: 0, records: ByteBuffer())

@@ -26,7 +26,7 @@ struct ZstdTests {
         return (bytes, output)
     }
 
-    @Test("input of any size survives a round trip with flushes", arguments: [1, 2, 5])
+    @Test("input of any size survives a zstd round trip with flushes in between", arguments: [1, 2, 5])
     func roundTrips(flushEvery: Int) throws {
         var generator = SplitMix64(seed: 3)
         let pieces = [0, 1, 100, 70_000, 300_000, 5, 0, 131_072].map { size in
@@ -58,7 +58,7 @@ struct ZstdTests {
         }
     }
 
-    @Test("highly compressed input is expanded in bounded portions")
+    @Test("the zstd decompressor expands highly compressed input in bounded portions")
     func bombs() throws {
         let compressor = try ZstdCompressor()
         let decompressor = try ZstdDecompressor()
@@ -77,7 +77,7 @@ struct ZstdTests {
         #expect(made == zeros.readableBytes)
     }
 
-    @Test("a window beyond the limit is refused")
+    @Test("the zstd decompressor rejects a frame whose window exceeds the limit")
     func window() throws {
         // A frame header that asks for 1 MiB: magic, no flags, window descriptor with exponent 10.
         var wire = ByteBuffer(bytes: [0x28, 0xB5, 0x2F, 0xFD, 0x00, 10 << 3, 0x01, 0x00, 0x00])
@@ -88,7 +88,7 @@ struct ZstdTests {
         }
     }
 
-    @Test("corrupted streams end in a typed error or in bounded output")
+    @Test("a corrupt zstd stream ends in a typed error or in bounded output")
     func fuzz() throws {
         var generator = SplitMix64(seed: 5)
         var telemetry = Telemetry(publishers: 3)

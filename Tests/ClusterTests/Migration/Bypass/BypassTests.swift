@@ -80,7 +80,7 @@ struct BypassTests {
         }
     }
 
-    @Test("only the first claim waits for a frozen peer, in each freeze", arguments: [false, true])
+    @Test("each time a peer freezes, only the first session claim waits for it", arguments: [false, true])
     func frozen(discards: Bool) {
         let nodes = Nodes()
         for _ in 0..<2 {
@@ -108,7 +108,7 @@ struct BypassTests {
         #expect(nodes.cores["a"]?.needsResponseCheck == false)
     }
 
-    @Test("the last of several slow peers is not bypassed at once")
+    @Test("a session claim does not immediately bypass the last of several slow peers")
     func slowCluster() {
         let nodes = Nodes()
         nodes.stalled = ["ba", "ca"]
@@ -181,14 +181,17 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("there is no bypass without a witness", arguments: [["a", "c"], ["a", "b", "c"]])
+    @Test(
+        "a session claim does not bypass an unresponsive peer if no other peer responds as a witness",
+        arguments: [["a", "c"], ["a", "b", "c"]]
+    )
     func noWitness(names: [String]) {
         let nodes = Nodes(names)
         nodes.stalled = ["ba", "ca"]
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("there is no bypass once the table of client locations has evicted entries")
+    @Test("a session claim does not bypass a frozen peer once the table of client locations has evicted entries")
     func eviction() {
         let nodes = Nodes()
         nodes.cores["a"]?.directory = ClientLocationTable(countMin: 1)
@@ -197,7 +200,7 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("the wire format is stable, and unknown steps are rejected")
+    @Test("a bypass message has a fixed encoding, and one with an unknown step is rejected")
     func encoding() throws {
         let message = MigrationMessage.bypass(BypassMessage(.request, 7, node: "c"))
         #expect(message.encode() == ByteBuffer(bytes: [31, 7, 3, 1, 99]))

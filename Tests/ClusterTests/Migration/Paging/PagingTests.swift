@@ -86,7 +86,7 @@ struct PagingTests {
         return node
     }
 
-    @Test("messages have fixed encodings, and truncated or invalid ones are rejected")
+    @Test("queue paging messages have fixed encodings, and truncated or invalid ones are rejected")
     func encoding() throws {
         let messages: [(PageMessage, String)] = [
             (.head(epoch: 5, isLast: true, ByteBuffer()), "20 03 00 00 00 00 00 00 00 05 01"),
@@ -108,7 +108,10 @@ struct PagingTests {
         }
     }
 
-    @Test("the window fills a link without delaying it for long", arguments: [25, 250, 2_500])
+    @Test(
+        "a paged queue transfer keeps 200 to 800 ms of data in flight, whatever the link's speed",
+        arguments: [25, 250, 2_500]
+    )
     func window(bytesPerMillisecond: Int) {
         var window = PageWindow(PagingSettings())
         var milliseconds = 0
@@ -133,7 +136,10 @@ struct PagingTests {
         return sizes.suffix(100).reduce(0, +) / 100
     }
 
-    @Test("delay from other work does not keep the pages small", arguments: [700...700, 400...1_000, 3_000...3_500])
+    @Test(
+        "the pages of a queue transfer still grow if the delay comes from other work, such as a busy disk",
+        arguments: [700...700, 400...1_000, 3_000...3_500]
+    )
     func busyDisk(milliseconds: ClosedRange<Int>) {
         var random = SplitMix64(seed: 1)
         var window = PageWindow(PagingSettings())
@@ -146,14 +152,14 @@ struct PagingTests {
         #expect(self.meanPageBytes(&window, bytesPerMillisecond: 1_000) { 10 } < 400_000)
     }
 
-    @Test("pages stay small if the link itself causes the delay", arguments: [1, 4, 8])
+    @Test("the pages of a queue transfer stay small on a slow link", arguments: [1, 4, 8])
     func slowLink(bytesPerMillisecond: Int) {
         var window = PageWindow(PagingSettings())
         window.onStored(bytes: 2_048, requested: 2_048, after: .milliseconds(Int64(2_048 / bytesPerMillisecond)))
         #expect(self.meanPageBytes(&window, bytesPerMillisecond: bytesPerMillisecond) { 20 } < 4_096)
     }
 
-    @Test("a slow transfer completes, and asks for the state only when all pages are stored")
+    @Test("a slow paged queue transfer completes, and requests the session state only after all pages are stored")
     func slowTransfer() {
         var node = PagingNode()
         node.play(0...2)
@@ -249,7 +255,7 @@ struct PagingTests {
         node.expect(.send(.paging(claim: 1, .progress), to: "b"))
     }
 
-    @Test("the source keeps the session if paging is cancelled", arguments: 0...4)
+    @Test("a migration's source keeps the session if the paged queue transfer is cancelled", arguments: 0...4)
     func cancellation(cause: Int) {
         var node = self.source()
         node.receive(.paging(claim: 1, .pull(bytes: 1, safeThrough: 0)))

@@ -14,7 +14,7 @@ struct ReplicationGateTests {
         func add() { self.passed.add(1, ordering: .acquiringAndReleasing) }
     }
 
-    @Test("the writer waits while too many bytes are unconfirmed or not yet taken by the link loop")
+    @Test("the storage writer waits while too many bytes are unconfirmed by replicas or queued for the link loop")
     func waiting() async throws {
         let gate = ReplicationGate()
         let passes = Passes()
@@ -38,7 +38,7 @@ struct ReplicationGateTests {
         #expect(passes.count == 2)
     }
 
-    @Test("reads for several replicas are served in the order of their requests")
+    @Test("storage reads for several replicas are served in the order of their requests")
     func reads() {
         let gate = ReplicationGate()
         #expect(gate.wantedRead == nil)

@@ -41,7 +41,7 @@ struct ReplicaBacklogTests {
         #expect(backlog.lastConfirmed == 2)
     }
 
-    @Test("a session is in the backlog until the last batch that contains it is written")
+    @Test("a session stays in a replica's write backlog until the last batch that contains it is written")
     func sessions() {
         var backlog = ReplicaBacklog()
         let numbers = [1, 1].map { backlog.add(self.batch($0), isOfCompleteReplica: true, now: self.start) }

@@ -73,7 +73,7 @@ struct BrokerCounterTests {
         }
     }
 
-    @Test("events are omitted if there are none, and otherwise reach the JSON, the text and the metrics")
+    @Test("event counters appear in the status JSON, text and metrics, and are omitted if there are none")
     func events() throws {
         var section = BrokerSection(BrokerStatus())
         #expect(section.events?.isEmpty != true)

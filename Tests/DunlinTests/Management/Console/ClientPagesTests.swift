@@ -32,7 +32,7 @@ struct ClientPagesTests {
         }
     }
 
-    @Test("each client is listed once, and the last page is not empty", arguments: 1...7)
+    @Test("paging through a cluster's clients lists each one once, and the last page is not empty", arguments: 1...7)
     func pages(limit: Int) async throws {
         let found = try await self.list(limit, ["a", "b", "c", "d"])
         #expect(found.flatMap(\.self) == ["a/c1", "a/c2", "a/c3", "c/c4", "d/c5", "d/c6"])
@@ -40,7 +40,7 @@ struct ClientPagesTests {
         #expect(found.count == (6 + limit - 1) / limit)
     }
 
-    @Test("an unreachable node is reported, and the other nodes' clients are still listed")
+    @Test("the cluster's client list reports an unreachable node, and still has the other nodes' clients")
     func missing() async throws {
         let page = try await ClientPages().page(of: ["a", "b2", "c"]) { request, name throws(ConsoleProblem) in
             try self.respond(request, name)
@@ -49,7 +49,7 @@ struct ClientPagesTests {
         #expect(page.nodes == [UnavailableNode(name: "b2", reason: .unlinked)])
     }
 
-    @Test("a node that ignores the search by user is reported as old")
+    @Test("the cluster's client list reports a node as too old if it ignores the search by user")
     func oldNode() async throws {
         let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { request, name throws(ConsoleProblem) in
             var response = try self.respond(request, name)
@@ -60,7 +60,7 @@ struct ClientPagesTests {
         #expect(page.nodes == [UnavailableNode(name: "a", reason: .old)])
     }
 
-    @Test("a cursor is URL-safe for any node name, and other strings are rejected")
+    @Test("a client list cursor is URL-safe for any node name, and malformed cursors are rejected")
     func cursors() {
         for cursor in [PageCursor(node: "n1.local:é", after: "YWJj"), PageCursor(node: "n1")] {
             #expect(PageCursor(cursor.text) == cursor)

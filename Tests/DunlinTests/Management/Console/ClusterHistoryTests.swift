@@ -33,7 +33,7 @@ struct ClusterHistoryTests {
         #expect(connections[0] == 100)
     }
 
-    @Test("a missing node or a malformed point makes the total partial")
+    @Test("a point of the cluster history is marked as partial if a node is missing or its data is malformed")
     func partial() {
         #expect(self.combine([self.point(1)], missing: [UnavailableNode(name: "b", reason: .old)]).partial == [0])
         #expect(self.combine([self.point(1)], [[1, 2]]).partial == [0])

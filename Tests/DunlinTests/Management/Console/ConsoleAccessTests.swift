@@ -29,7 +29,7 @@ struct ConsoleAccessTests {
     }
 
     @Test(
-        "without a token, access depends on the request's source address",
+        "without a token, access to the console depends on the request's source address",
         arguments: [
             ("127.0.0.1", [true, true, false]), ("127.9.9.9", [true, true, false]), ("::1", [true, true, false]),
             ("10.1.2.3", [false, true, false]), ("fd00::1", [false, true, false]), ("8.8.8.8", [false, false, false]),
@@ -76,7 +76,7 @@ struct ConsoleAccessTests {
         }
     }
 
-    @Test("a request from another origin is refused")
+    @Test("a console request from another origin is refused")
     func origins() throws {
         func isRefused(_ headers: [(String, String)]) throws -> Bool {
             let head = HTTPRequestHead(version: .http1_1, method: .DELETE, uri: "/", headers: HTTPHeaders(headers))
@@ -98,7 +98,7 @@ struct ConsoleAccessTests {
         #expect(try isRefused([("Origin", "http://")]))
     }
 
-    @Test("a login lasts until it expires, its user's password changes, or it is closed")
+    @Test("a console login lasts until it expires, its user's password changes, or it is closed")
     func logins() async throws {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)
@@ -128,7 +128,7 @@ struct ConsoleAccessTests {
         #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: now) }
     }
 
-    @Test("the oldest login is evicted at the limit, and tokens are unique")
+    @Test("the oldest console login is evicted at the limit, and login tokens are unique")
     func manyLogins() {
         let now = NIODeadline.now()
         var sessions = ConsoleSessions()
@@ -148,7 +148,7 @@ struct ConsoleAccessTests {
         #expect(tokens["end"]?.permission == nil)
     }
 
-    @Test("a token has the highest of its permissions, which includes the lower ones")
+    @Test("a console token that is listed with several permissions gets the highest one")
     func permissions() throws {
         let tokens = try ConsoleTokens("view \(Self.token)\nmetrics \(Self.token)")
         #expect(tokens[Self.token]?.permission == .view)

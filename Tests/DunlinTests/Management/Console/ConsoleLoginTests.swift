@@ -24,7 +24,7 @@ struct ConsoleLoginTests {
         #expect(peer["secret-token", now: clock + .minutes(60)] == nil)
     }
 
-    @Test("one exchange reconciles two nodes, and a logout wins", arguments: 0..<9)
+    @Test("two nodes agree on a console login after one exchange, and a logout on either node wins", arguments: 0..<9)
     func exchange(states: Int) {
         // On each node the login is unknown, current or ended.
         let kinds = [states / 3, states % 3]

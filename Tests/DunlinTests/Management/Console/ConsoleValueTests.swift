@@ -24,7 +24,7 @@ struct ConsoleValueTests {
         #expect(Metric(.gauge, "none", "None.", by: "peer", [(String, Int)]()).text == "")
     }
 
-    @Test("a problem is valid JSON, whatever characters its detail has")
+    @Test("a console error response is valid JSON, whatever characters its detail has")
     func problem() {
         let response = ConsoleResponse(ConsoleProblem(.loginNeeded, "a \"b\"\n</script>"))
         #expect(response.type == "application/problem+json")

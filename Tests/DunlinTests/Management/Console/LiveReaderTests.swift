@@ -42,14 +42,14 @@ struct LiveReaderTests {
         #expect(second.items.map(\.body.text) == ["c1"] && second.missing.isEmpty)
     }
 
-    @Test("a read fails if its only node does not respond")
+    @Test("reading live events fails if the only node does not respond")
     func alone() async {
         await #expect(throws: ConsoleProblem.self) {
             try await Self.reader(["c"], [:]).part(after: LiveCursor())
         }
     }
 
-    @Test("an invalid string is not accepted as a cursor")
+    @Test("an invalid string is not accepted as a cursor for live events")
     func cursors() {
         for wrong in ["", "a", "1", "e30x"] { #expect(LiveCursor(wrong) == nil, "\(wrong)") }
         #expect(LiveCursor(LiveCursor().text) == LiveCursor())

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Publishing over HTTP")
 struct MessagePublisherTests {
-    @Test("base64 is decoded, and the default is QoS 1 without retain")
+    @Test("an HTTP publish decodes a base64 payload, and defaults to QoS 1 without retain")
     func fields() throws {
         let message = try MessagePublisher.message(
             from: Array(#"{"topic":"a","payload":"AP8=","encoding":"base64"}"#.utf8)
@@ -17,7 +17,7 @@ struct MessagePublisherTests {
         #expect(!message.retain)
     }
 
-    @Test("a message that has timed out still counts against the limit")
+    @Test("an HTTP publish that has timed out still counts against the limit on pending publishes")
     func timeout() async {
         let publisher = MessagePublisher(pendingMax: 1, timeout: .milliseconds(1))
         let (gate, release) = AsyncStream<Void>.makeStream()
@@ -28,7 +28,7 @@ struct MessagePublisherTests {
         #expect(second?.kind == .tooMany)
     }
 
-    @Test("a refused message frees its slot")
+    @Test("an HTTP publish that the broker refuses no longer counts against the limit on pending publishes")
     func refusal() async {
         let publisher = MessagePublisher(pendingMax: 1, timeout: .seconds(3600))
         let first = await publisher.confirm { () async throws(BrokerRefusal) in

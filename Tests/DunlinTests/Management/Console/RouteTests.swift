@@ -47,13 +47,16 @@ struct RouteTests {
         return try RouteParameters(try #require(ConsoleRequest(head, from: nil)), of: .clients)
     }
 
-    @Test("parameters are decoded, and an empty one counts as absent")
+    @Test("a console request's query parameters are percent-decoded, and an empty one counts as absent")
     func parameters() throws {
         let parameters = try Self.parameters("search=a%26b%2Fc+%2B&state=")
         #expect(parameters["search"] == "a&b/c +" && parameters["state"] == nil && parameters["node"] == nil)
     }
 
-    @Test("an unknown or repeated parameter gives an error that names it", arguments: ["serch=a", "state=a&state=b"])
+    @Test(
+        "an unknown or repeated query parameter gives a console error that names it",
+        arguments: ["serch=a", "state=a&state=b"]
+    )
     func wrongParameters(query: String) {
         let problem = #expect(throws: ConsoleProblem.self) { try Self.parameters(query) }
         #expect(problem?.kind == .badParameter && problem?.detail.contains("'\(query.prefix(5))") == true)

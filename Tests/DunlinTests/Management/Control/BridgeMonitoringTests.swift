@@ -82,7 +82,7 @@ struct BridgeMonitoringTests {
         #expect(!response.isEqual && response.differencesCount == 3 && response.text.contains("SIGHUP"))
     }
 
-    @Test("nodes that do not respond are named and not compared")
+    @Test("the bridge list names the nodes that did not respond, and does not compare their settings")
     func missingNodes() throws {
         let peers = [
             PeerResponse(name: "b", outcome: .unresponsive), PeerResponse(name: "c", outcome: .unlinked),
@@ -93,7 +93,7 @@ struct BridgeMonitoringTests {
         #expect(survey.list.text.contains("b did not respond") && survey.differences.isEmpty)
     }
 
-    @Test("text from the remote broker is escaped for terminals")
+    @Test("the bridge status escapes terminal control characters in text from the remote broker")
     func escaping() throws {
         let item = Item(name: "hq", node: "a", state: .connecting, address: "x\u{1b}[2J", error: "no\n\u{9b}1m")
         for text in [try self.survey(item).list.text, BridgeText.section([item])] {
@@ -101,7 +101,7 @@ struct BridgeMonitoringTests {
         }
     }
 
-    @Test("the connection gauge is 0 only during an outage")
+    @Test("a bridge's connection gauge is 1 while it is connected, and 0 only during an outage")
     func gauge() {
         let items = [
             self.item("a", .connected), self.item("a", .connecting), self.item("a", .standby, queued: 1),
@@ -111,7 +111,7 @@ struct BridgeMonitoringTests {
         #expect(values == ["1", "0", "0", nil, nil])
     }
 
-    @Test("counters are labelled by bridge and result, and absent without bridges")
+    @Test("bridge message counters are labelled by bridge and result, and are absent without bridges")
     func counters() {
         let item = Item(name: "hq", node: "a", state: .connected, sent: 1, received: 2, rejected: 3, dropped: 4)
         let text = BridgeMetrics(items: [item]).all.map(\.text).joined()

@@ -32,7 +32,7 @@ struct CheckTests {
         return CheckRequest.Response(node: "n1", check, members: members)
     }
 
-    @Test("without differences, the output has only the counts and a confirmation")
+    @Test("if node check finds no differences, it prints only the counts and a confirmation")
     func equal() throws {
         let response = Self.response()
         let text = """
@@ -49,7 +49,7 @@ struct CheckTests {
         #expect(try JSONDecoder().decode(CheckRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
-    @Test("each difference is printed with its numbers and with advice")
+    @Test("node check prints each difference with its numbers and with advice")
     func different() throws {
         let response = Self.response { report in
             report.peers[0].table.digest = 0xCD
@@ -124,7 +124,7 @@ struct CheckTests {
         #expect(response.differences.map(\.message).joined().contains("link-port is off"))
     }
 
-    @Test("a check without any response does not pass")
+    @Test("node check does not pass if no node responds")
     func nobody() {
         let response = CheckRequest.Response(node: "n1", ClusterCheck(), members: [])
         #expect(!response.isEqual && !response.text.contains("No differences found"))

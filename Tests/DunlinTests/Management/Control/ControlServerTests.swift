@@ -80,7 +80,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a request gets its response, and a refusal keeps its message")
+    @Test("a request on the control socket gets its response, and a refusal keeps its message")
     func response() async throws {
         try await Self.withServer { server, _ in
             let response = try await Self.send("hello\nworld", server.path)
@@ -90,7 +90,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("only the owner can access the folder and the socket, and the folder has no other files")
+    @Test("only the owner can access the control socket and its folder, and the folder has no other files")
     func modes() async throws {
         try await Self.withServer { server, folder in
             var status = stat()
@@ -104,7 +104,7 @@ struct ControlServerTests {
     }
 
     @Test(
-        "an invalid request gets an error that gives the reason",
+        "an invalid request on the control socket gets an error that gives the reason",
         arguments: [
             ("hello\n", "one line of JSON"), ("{}\n", "one line of JSON"), ("\n", "one line of JSON"),
             (#"{"version":2,"command":"echo","body":{}}"# + "\n", "uses control protocol version 1"),
@@ -123,7 +123,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("an oversized request closes its connection")
+    @Test("the control socket closes a connection whose request is too large, and serves the next one")
     func endless() async throws {
         try await Self.withServer { server, _ in
             signal(SIGPIPE, SIG_IGN)
@@ -136,7 +136,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("connections are limited, and a closed one frees its slot")
+    @Test("the control socket refuses connections beyond its limit, and accepts them again once others close")
     func askers() async throws {
         try await Self.withServer { server, _ in
             var silent: [LocalSocket] = []
@@ -150,7 +150,7 @@ struct ControlServerTests {
     }
 
     @Test(
-        "a connection with no request or an incomplete one is closed after a timeout",
+        "the control socket closes a connection after a timeout if its request is missing or incomplete",
         arguments: ["", #"{"version":1"#]
     )
     func silence(text: String) throws {
@@ -212,7 +212,7 @@ struct ControlServerTests {
         #expect(LocalSocket.occupant(of: path) == .dead)
     }
 
-    @Test("an explicit path replaces a stale socket, and is refused if it is in use, too long or unreachable")
+    @Test("an explicit control socket path replaces a stale socket, but is refused if in use, too long or unreachable")
     func path() async throws {
         try await TemporaryDirectory.with { directory in
             let path = "\(directory)/n1.sock"
@@ -238,7 +238,7 @@ struct ControlServerTests {
 
 @Suite("The folder of control sockets")
 struct ControlDirectoryTests {
-    @Test("the candidates are the system's folder, the user's runtime folder, and a per-user folder in /tmp")
+    @Test("control sockets are looked for in /run/dunlin, the user's runtime folder, and a per-user folder in /tmp")
     func standard() {
         let paths = { (environment: [String: String], user: UInt32) in
             ControlDirectory.standard(environment: environment, userID: user).map(\.path)

@@ -20,7 +20,7 @@ struct DataRequestTests {
         }
     }
 
-    @Test("a relative path is resolved against the node's working directory")
+    @Test("a node reports a relative data directory as an absolute path below its working directory")
     func relative() {
         let response = DataRequest.Response(node: "n1", data: "data")
         #expect(response.directory == "\(FileManager.default.currentDirectoryPath)/data")

@@ -18,7 +18,7 @@ struct PeerChangeFeedTests {
         #expect(pages.map(\.isFirst) == [false, true])
     }
 
-    @Test("a removal is sent once, and not to a suspended peer")
+    @Test("the change feed sends an entry's removal once, and not to a suspended peer")
     func removal() {
         var feed = PeerChangeFeed<Int, String>(pageSize: 10)
         feed.update(1, to: "open")

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("The latest entries")
 struct RecentEntriesTests {
-    @Test("the number of entries is limited, and a reader resumes at its cursor")
+    @Test("the buffer of recent entries keeps only the newest ones, and a reader resumes at its cursor")
     func reading() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 1000)
         for number in 1...25 { entries.add(number, bytes: 10) }
@@ -19,7 +19,7 @@ struct RecentEntriesTests {
         #expect(entries.read(after: nil, limit: 2) { $0 % 2 == 0 }.entries.map(\.entry) == [22, 24])
     }
 
-    @Test("a large entry evicts several older ones")
+    @Test("a large entry evicts several older ones from the buffer of recent entries, and an oversized one is dropped")
     func bytes() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 100)
         for number in 1...10 { entries.add(number, bytes: 10) }
@@ -30,7 +30,7 @@ struct RecentEntriesTests {
         #expect(entries.read(after: nil, limit: 100).entries.isEmpty)
     }
 
-    @Test("a cursor from an earlier process returns the latest entries")
+    @Test("reading recent entries with a cursor from an earlier process returns the latest entries")
     func restart() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 100)
         entries.add(1, bytes: 1)

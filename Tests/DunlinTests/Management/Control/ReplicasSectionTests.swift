@@ -67,7 +67,7 @@ struct ReplicasSectionTests {
         #expect(values.map(\.value) == [1, 1, 1, 40, 61, 0, 0, 0])
     }
 
-    @Test("an unsafe backlog appears in the text and in $SYS")
+    @Test("the backlog held only in memory for unreachable nodes appears in the status text and in $SYS")
     func unsafeBacklog() {
         let status: ReplicaStatus = Self.status { $0.unsafeBacklog = 7 }
         #expect(ReplicasSection(status).text.contains("only in memory for unreachable nodes: 7\n"))
@@ -82,7 +82,7 @@ struct ReplicasSectionTests {
         #expect(section.unsafeBacklog == nil)
     }
 
-    @Test("the JSON has every field and survives a round trip")
+    @Test("the replicas section of the status JSON has every field and survives a round trip")
     func json() throws {
         let section = ReplicasSection(
             Self.status {

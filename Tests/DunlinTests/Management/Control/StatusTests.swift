@@ -47,7 +47,7 @@ struct StatusTests {
         try #require(try JSONSerialization.jsonObject(with: JSONEncoder().encode(response)) as? [String: Any])
     }
 
-    @Test("the response survives a JSON round trip")
+    @Test("a node status response survives a JSON round trip")
     func roundTrip() throws {
         let response = Self.response { _, _, cluster in
             cluster.links = [Self.link("n2", .connected), Self.link("n3", .connecting(reason: "no"))]
@@ -123,7 +123,7 @@ struct StatusTests {
         #expect(Set(node.keys) == ["name", "release", "uptime_seconds", "boot_epoch", "listeners"])
     }
 
-    @Test("broker: the JSON has every counter, and the text only those above zero")
+    @Test("the status JSON has every broker counter, and the status text only those above zero")
     func broker() throws {
         let response = Self.response { status, _, _ in
             status.clientsConnected = 3
@@ -153,7 +153,7 @@ struct StatusTests {
         #expect(broker["clients_connected"] as? Int == 3)
     }
 
-    @Test("gossip: members by state, and every counter")
+    @Test("the gossip section of the status shows the members by state, the health score and the counters")
     func gossip() throws {
         let response = Self.response { _, gossip, _ in
             gossip.packetsReceived = 9
@@ -174,7 +174,7 @@ struct StatusTests {
         #expect(counters["replayed"] == 2 && counters["packets_received"] == 9 && counters["oversized"] == 0)
     }
 
-    @Test("gossip's topics are members by state, the health score and every counter, each once")
+    @Test("the gossip $SYS topics cover members by state, the health score and every counter, each once")
     func topics() {
         var statistics = GossipStatistics()
         statistics.plaintextDropped = 5
@@ -187,7 +187,7 @@ struct StatusTests {
         #expect(values["gossip/plaintext-dropped"] == 5)
     }
 
-    @Test("links: each has a row, followed by connection errors and dropped messages")
+    @Test("the status text has a row for each link, followed by connection errors and dropped messages")
     func links() throws {
         let response = Self.response { _, _, cluster in
             cluster.tableSequence = 5
@@ -228,7 +228,7 @@ struct StatusTests {
         #expect(response.links?.text == expected)
     }
 
-    @Test("links: a relayed link names its relay and the reason why it is not direct")
+    @Test("the status of a relayed link names its relay and the reason why it is not direct")
     func relayedLinks() throws {
         let response = Self.response { _, _, cluster in
             var out = Self.link("n2", .connected)
@@ -248,7 +248,7 @@ struct StatusTests {
         #expect(peers.map { $0["reason"] as? String } == ["no connection in time", nil])
     }
 
-    @Test("links: the text warns of a large clock offset, and the JSON has every known offset")
+    @Test("the status text warns of a peer's large clock offset, and the JSON has every known offset")
     func clocks() throws {
         let response = Self.response { _, _, cluster in
             let leads: [(name: String, milliseconds: Int64?)] = [("n2", -90_000), ("n3", 59_000), ("n4", nil)]
@@ -285,7 +285,7 @@ struct StatusTests {
         #expect(peers.first?.bootEpoch == 3)
     }
 
-    @Test("links: the JSON has every counter and omits unknown values")
+    @Test("the status JSON has every counter of each link, and omits unknown values")
     func linksAsJSON() throws {
         let response = Self.response { _, _, cluster in
             cluster.tableDigest = 0xAB

@@ -17,7 +17,7 @@ struct ReplayBufferTests {
         return times
     }
 
-    @Test("a peer can copy the buffer in parts of any size", arguments: [1, 22, 23, 50, 1_000])
+    @Test("a peer can copy the failover replay buffer in parts of any size", arguments: [1, 22, 23, 50, 1_000])
     func replica(size: Int) {
         let source = self.filled()
         var (replica, pending, position) = (ReplayBuffer(), [UInt8](), 0)
@@ -30,14 +30,14 @@ struct ReplayBufferTests {
         #expect(self.times(replica) == Array(4...10))
     }
 
-    @Test("the oldest messages are evicted, and the gap is recorded")
+    @Test("trimming the failover replay buffer evicts the oldest messages and records the gap")
     func eviction() {
         var buffer = self.filled()
         buffer.trim(bytesMax: 70)
         #expect(self.times(buffer) == [8, 9, 10] && buffer.evictedThrough == 7)
     }
 
-    @Test("a position outside the buffer is clamped")
+    @Test("a read position outside the failover replay buffer is clamped to the buffer's start or end")
     func positions() {
         #expect(self.filled().read(from: .max, since: 0, bytesMax: 500).bytes.isEmpty)
         #expect(self.filled().read(from: .min, since: 0, bytesMax: 500).bytes.count == 230)

@@ -17,7 +17,7 @@ struct ReplayTicketsTests {
             .since
     }
 
-    @Test("a subscriber has a ticket only after its node has failed, and only once")
+    @Test("a subscriber gets a failover replay only after its node has failed, and only once")
     mutating func once() {
         self.tickets.add(self.subscriber(1))
         #expect(self.tickets.candidates(for: self.subscriber(1), failures: [:], earliest: 0).isEmpty)
@@ -34,7 +34,7 @@ struct ReplayTicketsTests {
         #expect(starts == [4_900, 4_900, nil, 4_900])
     }
 
-    @Test("a peer's ticket is converted to this node's clock, and expires")
+    @Test("a replay ticket from a peer is converted to this node's clock, and expires after its lifetime")
     mutating func clocks() {
         var stopped = self.subscriber(1)
         stopped.ticket = ReplayTicket(time: 100_000, since: 98_000)

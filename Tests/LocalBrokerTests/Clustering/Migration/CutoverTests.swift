@@ -156,7 +156,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("fencing holds nothing for an unknown client or a clean session")
+    @Test("fencing finds no session to migrate for an unknown client or a clean session")
     func nothing() async throws {
         try await TestBroker.run { broker in
             #expect(try await self.fence("nobody", at: broker) == nil)

@@ -83,7 +83,10 @@ struct QueuePagingTests {
         try await storage.read(.deliveries, after: nil, limit: 1000).count
     }
 
-    @Test("every message arrives once and in order, and no row is left", arguments: Interruption.allCases)
+    @Test(
+        "an interrupted paged queue migration delivers each message once and in order, and leaves no rows",
+        arguments: Interruption.allCases
+    )
     func migrates(interruption: Interruption) async throws {
         let disks: [MemoryStorage] = [MemoryStorage(), MemoryStorage()]
         var first = BrokerConfiguration.test()

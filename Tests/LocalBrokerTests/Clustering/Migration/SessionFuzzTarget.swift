@@ -13,7 +13,7 @@ struct SessionFuzzTarget: FuzzTarget {
         "AAAAAQEQAAAAAAFh", "AAAAAQABAAAAABAAAAAAAAAEAQABdA==",
     ]
 
-    @Test("the seeds and regression inputs pass")
+    @Test("the session image fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     static func seeds() throws -> [[UInt8]] {

@@ -82,7 +82,7 @@ struct SessionImageTests {
         return subscribed
     }
 
-    @Test("subscriptions, messages at every stage, retained deliveries and receipts survive a round trip")
+    @Test("a session image preserves subscriptions, messages at every stage, retained deliveries and receipts")
     func roundTrip() throws {
         let state = self.state()
         var decoded = try #require(
@@ -151,7 +151,7 @@ struct SessionImageTests {
         #expect(try migrated(OfflineDeadlines(endsAt: 9_000, will: nil, willDueAt: 0))?.endsAt == 77_000)
     }
 
-    @Test("the image includes the state for recognizing messages resent after a node failure")
+    @Test("a session image includes the state for recognizing messages resent after a node failure")
     func failedPrimary() throws {
         var state = self.state()
         let messages = [
@@ -166,7 +166,7 @@ struct SessionImageTests {
         #expect(decoded.failedPrimary == FailedPrimary(node: 77, batch: 6, messages: Array(messages.prefix(2))))
     }
 
-    @Test("an image of another version is rejected", arguments: [2, 4] as [UInt8])
+    @Test("a session image with another format version is rejected", arguments: [2, 4] as [UInt8])
     func otherVersion(version: UInt8) {
         var image = SessionImage.encode(SessionState(), nowMilliseconds: 5)
         #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.expirySeconds != nil)
@@ -174,7 +174,7 @@ struct SessionImageTests {
         #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.expirySeconds == nil)
     }
 
-    @Test("the image includes the identifiers for which PUBREL is still owed")
+    @Test("a session image includes the identifiers for which PUBREL is still owed")
     func owedReleases() throws {
         var state = self.state()
         for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }
@@ -185,7 +185,7 @@ struct SessionImageTests {
         #expect(decoded?.carriedIdentifiers.all == [7])
     }
 
-    @Test("queued QoS 0 messages are left out of the image")
+    @Test("queued QoS 0 messages are left out of a session image")
     func atMostOnce() throws {
         var state = self.state()
         let before = self.messages(state)
@@ -198,7 +198,7 @@ struct SessionImageTests {
         #expect(self.messages(decoded).map(\.payload) == before.map(\.payload))
     }
 
-    @Test("a truncated image is rejected, and a corrupt one is rejected or safe to use")
+    @Test("a truncated session image is rejected, and a corrupt one is rejected or safe to use")
     func fuzz() throws {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())

@@ -54,7 +54,10 @@ struct PeerEncoderTests {
         #expect(driver.encoder.take().map(self.texts) == [["4@1"]])
     }
 
-    @Test("no message overtakes one that goes through the outbox", arguments: Special.allCases)
+    @Test(
+        "a message for a peer never overtakes an earlier one that goes through the outbox",
+        arguments: Special.allCases
+    )
     func bypass(special: Special) {
         let driver = Driver()
         #expect(driver.add(1))
@@ -64,7 +67,10 @@ struct PeerEncoderTests {
         #expect(driver.add(4))
     }
 
-    @Test("an outlet counts the records, and drops QoS 0 while its peer is absent", arguments: [false, true])
+    @Test(
+        "a peer's outlet counts its records, and drops QoS 0 messages while the peer is offline",
+        arguments: [false, true]
+    )
     func outlet(isOffline: Bool) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

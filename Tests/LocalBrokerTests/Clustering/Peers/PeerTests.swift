@@ -199,7 +199,7 @@ struct PeerTests {
         await inner.stop()
     }
 
-    @Test("the observer learns of new and removed filters and QoS changes, but not of a session changing shards")
+    @Test("a route observer sees new and removed filters and QoS changes, but not a session changing shards")
     func observer() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())

@@ -108,7 +108,10 @@ struct RoutedBatchTests {
         }
     }
 
-    @Test("the acknowledgement waits for the shard of a persistent subscriber", arguments: [false, true])
+    @Test(
+        "a peer's QoS 1 or 2 message is acknowledged only after its persistent subscriber's shard has stored it",
+        arguments: [false, true]
+    )
     func storage(isRouted: Bool) async throws {
         try await TestBroker.run(.test { $0.storage = .custom(FaultyStorage()) }) { broker in
             let peer = try await broker.attachPeer("b")

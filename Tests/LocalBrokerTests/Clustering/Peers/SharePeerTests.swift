@@ -32,7 +32,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("local members are preferred, and without any, one peer gets the message addressed to the group")
+    @Test("a share group's message goes to a local member, or to exactly one peer if there is none")
     func ownFirst() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]

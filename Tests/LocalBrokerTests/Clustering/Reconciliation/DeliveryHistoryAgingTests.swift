@@ -13,7 +13,10 @@ struct DeliveryHistoryAgingTests {
         return runs
     }
 
-    @Test("the history stays bounded and keeps recent deliveries", arguments: 1...3)
+    @Test(
+        "the delivery history of a session that keeps migrating stays bounded and keeps recent deliveries",
+        arguments: 1...3
+    )
     func bounded(nodeCount: Int) {
         var nodes = [DeliveryHistoryAging](repeating: DeliveryHistoryAging(), count: nodeCount)
         var history = NumberRuns()

@@ -64,7 +64,10 @@ struct DeliveryHistoryTests {
         #expect(found == expected)
     }
 
-    @Test("the stored rows always add up to the inserted deliveries", arguments: [3, 20, 200] as [UInt64])
+    @Test(
+        "a delivery history that is loaded from its stored rows has exactly the inserted deliveries",
+        arguments: [3, 20, 200] as [UInt64]
+    )
     func model(batch: UInt64) throws {
         var random = SplitMix64(seed: batch)
         var model = NumberRuns()
@@ -119,7 +122,7 @@ struct DeliveryHistoryTests {
         #expect(stored.unusedNames == names)
     }
 
-    @Test("the streams with the fewest deliveries are evicted, except the one in use")
+    @Test("a full delivery history evicts the streams with the fewest deliveries, except the one in use")
     func streams() {
         var history = DeliveryHistory()
         let all: [UInt64] = [1, 2, 3, 4, 5]

@@ -6,7 +6,10 @@ import Testing
 
 @Suite("Sets of numbers stored as runs")
 struct NumberRunsTests {
-    @Test("insertion, union and encoding agree with a set", arguments: [0, UInt64.max - 63] as [UInt64])
+    @Test(
+        "NumberRuns agrees with a plain set after insertion, union, subtraction and encoding",
+        arguments: [0, UInt64.max - 63] as [UInt64]
+    )
     func model(base: UInt64) {
         for seed in UInt64(0)..<30 {
             var random = SplitMix64(seed: seed)
@@ -62,7 +65,7 @@ struct NumberRunsTests {
         #expect(runs == ends)
     }
 
-    @Test("reversed, overlapping, unordered and missing runs are rejected")
+    @Test("decoding NumberRuns rejects reversed, overlapping, unordered and missing runs")
     func malformed() {
         func decode(_ bounds: [UInt64], count: UInt32) -> NumberRuns? {
             var bytes = ByteBuffer()

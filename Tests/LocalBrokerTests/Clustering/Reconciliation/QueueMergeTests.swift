@@ -36,7 +36,7 @@ struct QueueMergeTests {
         return added
     }
 
-    @Test("the result does not depend on where the queue is split")
+    @Test("merging a queue in pages gives the same result wherever the queue is split")
     func splits() {
         let ids: [UInt16] = [1, 2, 3, 4, 1, 5]
         var other = SessionState()
@@ -52,7 +52,7 @@ struct QueueMergeTests {
         }
     }
 
-    @Test("only identifiers that may be unfinished are released")
+    @Test("after a session merge, PUBREL is owed only for QoS 2 identifiers that may be unfinished")
     func releases() {
         var other = SessionState()
         other.queue = self.log([1, 2, 3])

@@ -102,7 +102,7 @@ struct SessionMergeTests {
         }
     }
 
-    @Test("a delivery through a share group is distinct from a direct one")
+    @Test("a session merge does not treat a share group's delivery as a duplicate of a direct one")
     func shares() {
         var own: SessionState = self.state([1])
         let added: SessionQueue = own.merge(self.state([1], group: "$share/g/a/b"))
@@ -121,7 +121,7 @@ struct SessionMergeTests {
         #expect(added.isEmpty == isReplica)
     }
 
-    @Test("QoS 2 identifiers are released unless the same message is in flight with them")
+    @Test("a session merge releases the other session's QoS 2 identifiers unless the same message is in flight here")
     func releases() {
         var own: SessionState = self.state([1], qos: .exactlyOnce)
         var other: SessionState = self.state([1, 2, 3], qos: .exactlyOnce)
@@ -174,7 +174,7 @@ struct SessionMergeTests {
         #expect(own.carriedIdentifiers.all == [1] && own.owedReleases.all == [])
     }
 
-    @Test("a carried identifier survives a second merge, and one of two messages that share it is renumbered")
+    @Test("a sent QoS 2 message keeps its identifier through two merges, and another with that one is renumbered")
     func carriedTwice() {
         var sent = self.state([1], qos: .exactlyOnce)
         var rival = self.state([2], qos: .exactlyOnce)
@@ -193,7 +193,7 @@ struct SessionMergeTests {
         #expect(second.owedReleases.all == [1])
     }
 
-    @Test("messages for a removed subscription are not merged")
+    @Test("a session merge adds no messages for a subscription that the client has removed")
     func unsubscribed() {
         var own = SessionState()
         own.updateLedger { $0.addUnsubscribed(self.filter) }

@@ -40,7 +40,7 @@ struct BrokerEventTests {
         }
     }
 
-    @Test("each kind of event has its own bit")
+    @Test("each kind of broker event has its own bit in the set of event kinds")
     func distinct() {
         let kinds = Self.all.map { $0.1 }.filter { !$0.isEmpty }
         #expect(Set(kinds).count == kinds.count)

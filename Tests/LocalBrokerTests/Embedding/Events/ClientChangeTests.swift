@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Changes of clients")
 struct ClientChangeTests {
-    @Test("client changes have the same text and order as the corresponding events")
+    @Test("the client change callback reports connect, disconnect and session end in order, with the events' text")
     func order() async throws {
         try await TestBroker.run { broker in
             let reported = Mutex<[String]>([])
@@ -48,7 +48,7 @@ struct ClientChangeTests {
         }
     }
 
-    @Test("an identifier cannot add a line to a log")
+    @Test("a newline in a client ID is escaped in the text of a client change")
     func escaping() {
         #expect(ClientChange.connected.text(for: "a\nb") == "connected: a\\u{a}b")
     }

@@ -18,7 +18,7 @@ struct EventBufferTests {
         for number in numbers { buffer.add(.retained("\(number)")) }
     }
 
-    @Test("events are read in order, and none is dropped while there is room")
+    @Test("an event buffer returns events in order, and drops none while it has room")
     func order() {
         var buffer = EventBuffer(FeedBuffer(count: 3))
         Self.add(1...3, to: &buffer)
@@ -29,7 +29,7 @@ struct EventBufferTests {
     }
 
     @Test(
-        "by default, a full buffer drops the oldest events and reports their count in their place",
+        "by default, a full event buffer drops the oldest events and reports their count in their place",
         arguments: [FeedBuffer.WhenFull.dropOldest, .slowPublishers]
     )
     func oldest(whenFull: FeedBuffer.WhenFull) {
@@ -40,7 +40,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["6"])
     }
 
-    @Test("with dropNewest, a full buffer drops new events and reports their count in their place")
+    @Test("with dropNewest, a full event buffer drops new events and reports their count in their place")
     func newest() {
         var buffer = EventBuffer(FeedBuffer(count: 2, whenFull: .dropNewest))
         Self.add(1...5, to: &buffer)
@@ -49,7 +49,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["2", "missed: 3", "6", "missed: 1"])
     }
 
-    @Test("the buffer has a byte limit, but always holds one event of any size")
+    @Test("an event buffer drops events beyond its byte limit, but always holds one event of any size")
     func bytes() {
         var buffer = EventBuffer(FeedBuffer(bytes: 1000))
         let message = Message("t", ByteBuffer(repeating: 0, count: 600))
@@ -62,7 +62,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["1", "2", "3"])
     }
 
-    @Test("a buffer of size 0 still holds one event")
+    @Test("an event buffer of size 0 still holds the newest event")
     func none() {
         var buffer = EventBuffer(FeedBuffer(count: 0, bytes: 0))
         Self.add(1...3, to: &buffer)

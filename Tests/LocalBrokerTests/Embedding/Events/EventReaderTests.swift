@@ -28,7 +28,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("the sequence ends after its last event when the broker stops")
+    @Test("the event sequence ends after its last event when the broker stops")
     func end() async throws {
         let broker = try await Broker.start(configuration: .test())
         let events = broker.events()
@@ -84,7 +84,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("several waiting tasks each get one event")
+    @Test("several tasks that wait on one event feed each get a different event")
     func tasks() async throws {
         let feed = EventFeed(.retained, FeedBuffer())
         let topics = await withTaskGroup(of: String.self) { group in

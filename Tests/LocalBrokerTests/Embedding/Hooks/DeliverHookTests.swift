@@ -17,7 +17,10 @@ struct DeliverHookTests {
         }
     }
 
-    @Test("each receiver gets a message only if the hook says so", arguments: [QoS.atMostOnce, .atLeastOnce])
+    @Test(
+        "each subscriber receives a message only if the deliver hook allows it for that subscriber",
+        arguments: [QoS.atMostOnce, .atLeastOnce]
+    )
     func receivers(qos: QoS) async throws {
         let record = HookRecord()
         try await TestBroker.run(self.configuration(record)) { broker in
@@ -39,7 +42,7 @@ struct DeliverHookTests {
         }
     }
 
-    @Test("the hook also applies to retained messages and to messages for offline clients")
+    @Test("the deliver hook also applies to retained messages and to messages for offline clients")
     func retained() async throws {
         try await TestBroker.run(self.configuration(HookRecord())) { broker in
             let client = try await broker.connect("c", isPersistent: true)

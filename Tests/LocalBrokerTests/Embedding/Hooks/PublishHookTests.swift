@@ -43,7 +43,11 @@ struct PublishHookTests {
         try await TestBroker.run(.hooked { $0.hooks.publish = Self.forms[form] }, body)
     }
 
-    @Test("the hook accepts, drops and refuses messages at each QoS, in order", arguments: [0, 1], Self.both)
+    @Test(
+        "the publish hook can accept, drop and refuse messages at each QoS, and responses keep their order",
+        arguments: [0, 1],
+        Self.both
+    )
     func decisions(form: Int, version: ProtocolVersion) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -85,7 +89,7 @@ struct PublishHookTests {
     }
 
     @Test(
-        "the hook can change a whole message, and the publisher is acknowledged at its original QoS",
+        "the publish hook can change a whole message, and the publisher is acknowledged at its original QoS",
         arguments: [0, 1]
     )
     func changes(form: Int) async throws {
@@ -106,7 +110,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a message is refused if the hook gives it an invalid topic or one under $SYS", arguments: [0, 1])
+    @Test("a message is refused if the publish hook gives it an invalid topic or one under $SYS", arguments: [0, 1])
     func wrongTopic(form: Int) async throws {
         try await self.run(form) { broker in
             let client = try await broker.connect("c")
@@ -121,7 +125,7 @@ struct PublishHookTests {
     }
 
     @Test(
-        "if the hook throws, an MQTT 5 publisher gets an error code and a QoS 0 message is dropped",
+        "if the publish hook throws, an MQTT 5 publisher gets an error code and a QoS 0 message is dropped",
         arguments: [0, 1]
     )
     func error(form: Int) async throws {
@@ -143,7 +147,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("if the hook throws, an MQTT 3 client is disconnected and its retransmission is checked again")
+    @Test("if the publish hook throws, an MQTT 3 client is disconnected and its retransmission is checked again")
     func errorInMQTT3() async throws {
         let hasFailed = Atomic(false)
         let hook = PublishHook { _, _ in
@@ -170,7 +174,7 @@ struct PublishHookTests {
     }
 
     @Test(
-        "the hook can disconnect a client, and the client's later messages are not published",
+        "the publish hook can disconnect a client, and the client's later messages are not published",
         arguments: [0, 1],
         Self.both
     )
@@ -186,7 +190,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a refused message is not retained")
+    @Test("a retained message that the publish hook drops is not stored")
     func retained() async throws {
         try await self.run(0) { broker in
             let client = try await broker.connect("c")
@@ -198,7 +202,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a repeated QoS 2 message is passed to the hook only once")
+    @Test("a repeated QoS 2 message is passed to the publish hook only once")
     func repeated() async throws {
         let (record, gate) = (HookRecord(), HookGate())
         let hook = PublishHook { message, _ in
@@ -226,7 +230,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("the hook sees topic names instead of aliases, and the receive maximum still applies")
+    @Test("the publish hook sees topic names instead of aliases, and the receive maximum still applies")
     func aliases() async throws {
         let record = HookRecord()
         let hook = PublishHook { message, _ in
@@ -286,7 +290,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("messages from peers bypass the hook, and peers receive messages as the hook changed them")
+    @Test("messages from peers bypass the publish hook, and peers receive messages as the hook changed them")
     func peers() async throws {
         let record = HookRecord()
         let hook = PublishHook { message, _ in
@@ -307,7 +311,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("the hook receives the publisher's client information")
+    @Test("the publish hook receives the publisher's client information")
     func clientInfo() async throws {
         let seen = Mutex<[ClientInfo]>([])
         let hook = PublishHook { _, client in
@@ -324,7 +328,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("the hook can publish a message itself, which bypasses the hook and is delivered first")
+    @Test("a message that the publish hook publishes itself bypasses the hook and is delivered first")
     func publishesItself() async throws {
         let current = Mutex<Broker?>(nil)
         let record = HookRecord()

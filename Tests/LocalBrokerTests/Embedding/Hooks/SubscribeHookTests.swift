@@ -42,7 +42,7 @@ struct SubscribeHookTests {
     }
 
     @Test(
-        "the hook decides each filter in order, and SUBACK reports each decision",
+        "the subscribe hook decides each filter in order, and SUBACK reports each decision",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func decisions(version: ProtocolVersion) async throws {
@@ -107,7 +107,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("the subscriptions of a resumed session are not passed to the hook again")
+    @Test("the subscriptions of a resumed session are not passed to the subscribe hook again")
     func broughtAlong() async throws {
         let record = HookRecord()
         try await self.run(record) { broker in

@@ -9,7 +9,7 @@ import Testing
 @Suite("Slow hooks")
 struct WaitingHookTests {
     @Test(
-        "a client's messages stay in order however long the hook takes for each",
+        "a client's messages stay in order however long the publish hook takes for each",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func order(version: ProtocolVersion) async throws {
@@ -45,7 +45,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("the hook runs concurrently for different clients")
+    @Test("an asynchronous publish hook runs concurrently for different clients")
     func sideBySide() async throws {
         let gate = HookGate()
         let hook = PublishHook { _, _ in

@@ -67,7 +67,7 @@ struct WillHookTests {
         }
     }
 
-    @Test("the authorizer comes before the hook")
+    @Test("a message that the authorizer denies never reaches the publish hook")
     func authorizerFirst() async throws {
         struct TestAuthorizer: Authorizer {
             func authorize(_ request: AuthorizationRequest) async -> AuthorizationDecision {

@@ -20,7 +20,7 @@ struct FeedQueueTests {
         return texts
     }
 
-    @Test("records are read in order, across batches")
+    @Test("an in-process subscriber's queue returns records in order, across batches")
     func order() {
         var queue = FeedQueue(FeedBuffer())
         Self.append(["a", "bb"], to: &queue)
@@ -33,7 +33,7 @@ struct FeedQueueTests {
     }
 
     @Test(
-        "beyond the count or byte limit, the oldest or newest records are dropped and counted",
+        "an in-process subscriber's full queue drops and counts the oldest or newest records, as configured",
         arguments: [
             (FeedBuffer(count: 3), ["c", "dddd", "e"]),
             (FeedBuffer(count: 3, whenFull: .slowPublishers), ["c", "dddd", "e"]),
@@ -52,7 +52,7 @@ struct FeedQueueTests {
         }
     }
 
-    @Test("a message larger than the buffer is still queued, but alone")
+    @Test("a message larger than an in-process subscriber's buffer is still queued, but alone")
     func large() {
         for whenFull in [FeedBuffer.WhenFull.dropOldest, .dropNewest] {
             var queue = FeedQueue(FeedBuffer(bytes: 3, whenFull: whenFull))

@@ -18,7 +18,7 @@ struct LocalEncoderTests {
     )
 
     @Test(
-        "an invalid message is refused with an MQTT reason code and advice",
+        "an invalid in-process message is refused with an MQTT reason code and advice",
         arguments: [
             (Message("", "x"), ReasonCode.topicNameInvalid, "empty"),
             (Message("a/+/b", "x"), .topicNameInvalid, "wildcard"),
@@ -55,7 +55,7 @@ struct LocalEncoderTests {
         }
     }
 
-    @Test("a valid message survives a round trip, except for connection-specific properties")
+    @Test("an in-process message survives encoding, except for its connection-specific properties")
     func roundTrip() {
         var message = Message("a/b/c/d", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text/plain"
@@ -76,7 +76,7 @@ struct LocalEncoderTests {
         #expect(Message(record: records, nowMilliseconds: now + 61_000) == nil)
     }
 
-    @Test("a small message does not retain the memory of its batch")
+    @Test("a small message that is read from a large batch does not keep the batch's memory alive")
     func memory() throws {
         var records = ByteBuffer()
         #expect(self.encoder.append(Message("t", "small"), to: &records) == nil)

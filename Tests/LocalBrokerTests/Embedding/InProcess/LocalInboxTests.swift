@@ -26,7 +26,7 @@ struct LocalInboxTests {
         return texts
     }
 
-    @Test("consecutive batches of one publisher are joined unless they need a receipt")
+    @Test("a shard's inbox joins consecutive batches of one in-process publisher unless they need a receipt")
     func joining() async {
         let inbox = LocalInbox()
         for (text, publisher, waits) in [
@@ -38,7 +38,7 @@ struct LocalInboxTests {
         #expect(self.rest(inbox) == ["p:ab", "q:c", "p:d", "p:e", "p:f"])
     }
 
-    @Test("publishers wait while the inbox is full, and then resume in order")
+    @Test("in-process publishers wait while a shard's inbox is full, and then resume in order")
     func bound() async throws {
         let inbox = LocalInbox()
         #expect(await inbox.submit(self.batch("a", count: LocalInbox.bytesMax), self.mailbox))
@@ -58,7 +58,7 @@ struct LocalInboxTests {
         }
     }
 
-    @Test("a closed inbox refuses waiting and new publishers, but keeps the batches that it accepted")
+    @Test("a shard's closed inbox refuses waiting and new publishers, but keeps the batches that it accepted")
     func closed() async throws {
         let inbox = LocalInbox()
         #expect(await inbox.submit(self.batch("a", count: LocalInbox.bytesMax), self.mailbox))

@@ -123,7 +123,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("releasing the sequence and its iterators removes the subscription completely")
+    @Test("releasing an in-process subscription's sequence and iterators removes its routes and its session")
     func released() async throws {
         try await TestBroker.run { broker in
             func routes() -> Int { broker.broker.shared.routes.statistics().routeCount }
@@ -172,7 +172,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("the sequence ends after its last message when the broker stops")
+    @Test("an in-process subscription ends after its last message when the broker stops")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let messages = try await broker.messages(matching: "#")
@@ -186,7 +186,7 @@ struct LocalMessagesTests {
         #expect(texts == ["last"])
     }
 
-    @Test("messages beyond the buffer are dropped and counted as missed")
+    @Test("messages that overflow an in-process subscription's buffer are dropped and counted as missed")
     func missed() async throws {
         try await TestBroker.run { broker in
             let oldest = try await broker.broker.messages(matching: "t", buffer: FeedBuffer(count: 10))
@@ -263,7 +263,7 @@ struct LocalMessagesTests {
     }
 
     @Test(
-        "subscribing with an invalid filter is refused",
+        "an in-process subscription with an invalid filter is refused and leaves no routes",
         arguments: [
             [], [""], ["a", "a/#/b"], ["a+"], ["$share/g"], ["$share/+/a"], [String(repeating: "a/", count: 200)],
         ]

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Messages that the application publishes")
 struct LocalPublishTests {
-    @Test("a message reaches subscribers on every shard with its QoS and properties")
+    @Test("an in-process message reaches subscribers on every shard with its QoS and properties")
     func delivery() async throws {
         try await TestBroker.run { broker in
             var clients: [TestClient] = []
@@ -83,7 +83,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a retained message is stored, and an empty one clears it")
+    @Test("a retained in-process message is stored, and an empty one clears it")
     func retained() async throws {
         try await TestBroker.run { broker in
             for qos in [QoS.atMostOnce, .atLeastOnce] {
@@ -117,7 +117,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a batch is published up to its first invalid message")
+    @Test("a batch of in-process messages is published up to its first invalid message")
     func wrongOne() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -133,7 +133,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("publishing waits for the peers that a client's acknowledgement would wait for")
+    @Test("in-process publishing waits for the same peers as a client's acknowledgement would")
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -159,7 +159,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("publishing waits for storage, and throws if the write fails")
+    @Test("in-process publishing waits for storage, and throws if the write fails")
     func storage() async throws {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {
@@ -236,7 +236,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("any shard can apply backpressure to the application")
+    @Test("congestion on any shard applies backpressure to in-process publishing until it clears")
     func stalls() async throws {
         try await TestBroker.run { broker in
             let (shards, congested) = (broker.broker.shards, broker.broker.shared.congestedPeers)
@@ -293,7 +293,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("after a stop, publishing and subscribing are refused without blocking")
+    @Test("after the broker stops, in-process publishing and subscribing are refused without blocking")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let unused = try await Broker.start(configuration: .test())

@@ -14,7 +14,7 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("above 7/8 of the mark, each sample raises the level quickly to its maximum, unless usage is falling")
+    @Test("above 7/8 of the memory high-water mark, the pressure level rises to its maximum unless usage is falling")
     func rise() {
         var governor = MemoryGovernor(markBytes: 1000)
         #expect(self.directives(&governor, [875, 876, 5000, 4999, 4999]).map(\.level) == [0, 8, 16, 16, 24])
@@ -22,7 +22,7 @@ struct MemoryGovernorTests {
         #expect(governor.level == MemoryGovernor.levelMax)
     }
 
-    @Test("the level falls slowly below 3/4 of the mark, and faster below half")
+    @Test("the memory pressure level falls slowly below 3/4 of the high-water mark, and faster below half")
     func fall() {
         var governor = MemoryGovernor(markBytes: 1000)
         let levels = self.directives(&governor, [1001, 875, 750, 749, 500, 800, 499, 499, 0, 0]).map(\.level)
@@ -35,7 +35,7 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("clients are refused from just below the mark until usage falls below 7/8")
+    @Test("clients are refused from just below the memory high-water mark until usage falls below 7/8 of it")
     func refusal() {
         var governor = MemoryGovernor(markBytes: 1000)
         let refuses = self.directives(&governor, [900, 938, 939, 900, 875, 874, 938, 1001]).map(\.refuses)
@@ -51,7 +51,7 @@ struct MemoryGovernorTests {
         #expect(changes.last == .entered)
     }
 
-    @Test("sampling becomes more frequent near the mark, and happens at least every second")
+    @Test("memory usage is sampled more often near the high-water mark, and at least every second")
     func interval() {
         var governor = MemoryGovernor(markBytes: 2000 << 20)
         let next = [10, 1250, 1745, 2001, 10].map {
@@ -61,7 +61,7 @@ struct MemoryGovernorTests {
         #expect(next == [.seconds(1), .milliseconds(500), watchful, watchful, .seconds(1)])
     }
 
-    @Test("under lasting pressure, the allocator is occasionally asked to release free memory")
+    @Test("under lasting memory pressure, the allocator is occasionally asked to release free memory")
     func trims() {
         var governor = MemoryGovernor(markBytes: 1000)
         let requested = self.directives(&governor, Array(repeating: 876, count: 15) + [875]).map(\.trims)

@@ -30,7 +30,10 @@ struct PacketSheddingTests {
         .message("t", "4"), .pingResp,
     ]
 
-    @Test("the oldest QoS 0 messages are dropped, and no more than necessary", arguments: [ProtocolVersion.v311, .v5])
+    @Test(
+        "shedding a send buffer drops the oldest QoS 0 messages, and no more than necessary",
+        arguments: [ProtocolVersion.v311, .v5]
+    )
     func oldest(version: ProtocolVersion) throws {
         let all = try self.buffer(self.packets, version)
         let size = try self.buffer([self.packets[0]], version).readableBytes
@@ -44,7 +47,7 @@ struct PacketSheddingTests {
         #expect(none.count == 0 && none.kept == all)
     }
 
-    @Test("packets other than QoS 0 messages are never dropped")
+    @Test("shedding a send buffer never drops packets other than QoS 0 messages")
     func others() throws {
         let (kept, count) = self.shed(try self.buffer(self.packets), keepBytes: 0)
         #expect(count == 3)
@@ -52,7 +55,7 @@ struct PacketSheddingTests {
         #expect(kept == expected)
     }
 
-    @Test("the remainder of a partly sent packet is never dropped", arguments: 1..<5)
+    @Test("shedding a send buffer never drops the remainder of a partly sent packet", arguments: 1..<5)
     func head(sent: Int) throws {
         var buffer = try self.buffer(self.packets)
         let first = try self.buffer([self.packets[0]]).readableBytes
@@ -68,7 +71,7 @@ struct PacketSheddingTests {
         #expect(rest == expected)
     }
 
-    @Test("a message that defines a topic alias is kept, and those that use it are dropped")
+    @Test("shedding a send buffer keeps a message that defines a topic alias, and drops those that use it")
     func alias() throws {
         var properties = Properties()
         properties.topicAlias = 3

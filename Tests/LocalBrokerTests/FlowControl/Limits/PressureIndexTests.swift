@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The index of pressured filters")
 struct PressureIndexTests {
-    @Test("the index gives the same result as matching each filter")
+    @Test("the index of filters under backpressure matches the same topics as testing each filter")
     func matching() {
         var generator = SplitMix64(seed: 1)
         func path(_ levels: [String]) -> String {

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The cores that the process may use")
 struct ProcessorCoresTests {
-    @Test("the core count is the smallest quota, capped by the CPU affinity")
+    @Test("the usable core count is the smallest CPU quota, capped by the CPU affinity")
     func count() {
         #expect(ProcessorCores.count(allowed: 8, quotas: []) == 8)
         #expect(ProcessorCores.count(allowed: 8, quotas: [6, 2, 4]) == 2)
@@ -12,7 +12,7 @@ struct ProcessorCoresTests {
     }
 
     @Test(
-        "a quota is rounded down to whole cores, but to at least one",
+        "a cgroup CPU quota is rounded down to whole cores, but to at least one",
         arguments: [
             ("400000 100000\n", 4), ("250000 100000\n", 2), ("50000 100000\n", 1), ("20000 1000\n", 20),
             // cgroup v1 has the two numbers in separate files.
@@ -26,7 +26,7 @@ struct ProcessorCoresTests {
     }
 
     @Test(
-        "the cores that the process may run on are counted",
+        "the cores in Cpus_allowed_list are counted, and a malformed list gives no count",
         arguments: [("0-3", 4), ("1", 1), ("0-3,8,10-11", 7), ("3-0", nil), ("x", nil), ("", nil), ("0-99999999", nil)]
     )
     func affinity(list: String, cores: Int?) {

@@ -8,7 +8,7 @@ import Testing
 struct RateTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("a burst is let through and then the rate holds")
+    @Test("a token bucket allows a burst without delay, and then enforces its rate")
     func burst() {
         var bucket = TokenBucket(.init(perSecond: 10, burst: 3), now: self.start)
         for _ in 0..<3 {
@@ -20,7 +20,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start + .milliseconds(100)) == .zero)
     }
 
-    @Test("spending beyond the burst delays the next operation until the excess is repaid")
+    @Test("overdrawing a token bucket delays the next operation until the excess is repaid")
     func debt() {
         var bucket = TokenBucket(.init(perSecond: 10, burst: 10), now: self.start)
         bucket.spend(30, now: self.start)
@@ -28,7 +28,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start + .milliseconds(2100)) == .zero)
     }
 
-    @Test("idle time accumulates at most one burst, and a clock that goes back adds nothing")
+    @Test("an idle token bucket accumulates at most one burst, and gains nothing from a clock that goes back")
     func pause() {
         var bucket = TokenBucket(.init(perSecond: 1000, burst: 2), now: self.start)
         let later = self.start + .hours(1)
@@ -90,7 +90,7 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 0, 5, 9, 10, 15, 19, 20) == Array(repeating: true, count: 7))
     }
 
-    @Test("the table is bounded, and evicts expired entries but not clients that are held off")
+    @Test("the table of flapping clients is bounded, and evicts expired entries but not clients that are held off")
     func bounded() {
         var detector = self.detector()
         #expect(self.connects(&detector, "held", at: 0, 0, 0, 0) == [true, true, true, false])
@@ -118,7 +118,7 @@ struct LimitLineTests {
         #expect(limits.takeLine(about: .connections, now: start + .seconds(10)) == 3)
     }
 
-    @Test("each limit has a counter of its own")
+    @Test("each broker limit has its own counter in the shard statistics")
     func counters() {
         #expect(Set(Limit.allCases.map(\.counter)).count == Limit.allCases.count)
         var sum = ShardStatistics()

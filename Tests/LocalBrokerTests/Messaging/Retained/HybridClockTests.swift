@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Hybrid clock")
 struct HybridClockTests {
-    @Test("a timestamp consists of milliseconds and a counter")
+    @Test("a hybrid timestamp returns the milliseconds and the counter that it was created with")
     func parts() {
         let stamp = HybridTimestamp(milliseconds: 1_795_000_000_123, counter: 77)
         #expect(stamp.milliseconds == 1_795_000_000_123)
@@ -12,14 +12,14 @@ struct HybridClockTests {
         #expect(HybridTimestamp(milliseconds: .max).milliseconds == 1 << 48 - 1)
     }
 
-    @Test("timestamps follow physical time when it advances")
+    @Test("a hybrid clock's timestamps follow physical time when it advances")
     func followsTime() {
         var clock = HybridClock()
         #expect(clock.now(physicalMilliseconds: 1000) == HybridTimestamp(milliseconds: 1000))
         #expect(clock.now(physicalMilliseconds: 2000) == HybridTimestamp(milliseconds: 2000))
     }
 
-    @Test("timestamps increase even if physical time stops or goes back")
+    @Test("a hybrid clock's timestamps increase even if physical time stops or goes back")
     func rises() {
         var clock = HybridClock()
         let first = clock.now(physicalMilliseconds: 1000)
@@ -30,13 +30,13 @@ struct HybridClockTests {
         #expect(third == HybridTimestamp(milliseconds: 1000, counter: 2))
     }
 
-    @Test("the counter carries into the milliseconds")
+    @Test("a hybrid clock advances by one millisecond when its counter overflows")
     func carries() {
         var clock = HybridClock(last: HybridTimestamp(milliseconds: 1000, counter: .max))
         #expect(clock.now(physicalMilliseconds: 1000) == HybridTimestamp(milliseconds: 1001))
     }
 
-    @Test("timestamps issued after observing one are greater than it")
+    @Test("after a hybrid clock observes a timestamp, it issues only greater ones")
     func observes() {
         var clock = HybridClock()
         let seen = HybridTimestamp(milliseconds: 5000, counter: 3)
@@ -46,7 +46,7 @@ struct HybridClockTests {
         #expect(clock.now(physicalMilliseconds: 6000) == HybridTimestamp(milliseconds: 6000))
     }
 
-    @Test("the largest timestamp saturates instead of overflowing")
+    @Test("a hybrid clock stays at the largest timestamp instead of overflowing")
     func saturates() {
         var clock = HybridClock()
         clock.observe(HybridTimestamp(rawValue: .max), physicalMilliseconds: 0)

@@ -19,7 +19,7 @@ struct RetainedDigestTests {
         )
     }
 
-    @Test("digests depend on the contents, not on the order of updates")
+    @Test("the retained store's digests depend on its contents, not on the order of updates")
     func orderDoesNotMatter() {
         var generator = SplitMix64(seed: 4)
         var updates: [(topic: String, payload: String, stamp: UInt64)] = []
@@ -39,7 +39,7 @@ struct RetainedDigestTests {
         #expect(stores[0].digests(nowMilliseconds: 0) == stores[2].digests(nowMilliseconds: 0))
     }
 
-    @Test("a difference shows in the digest of its bucket only")
+    @Test("changing a retained message changes only the digest of its own bucket")
     func differenceShows() {
         let store = RetainedStore()
         let empty = store.digests(nowMilliseconds: 0)
@@ -57,7 +57,7 @@ struct RetainedDigestTests {
         #expect(store.digests(nowMilliseconds: 0) == empty)
     }
 
-    @Test("the buckets together hold every entry once")
+    @Test("reading all buckets of the retained store returns every entry once")
     func buckets() {
         let store = RetainedStore()
         for index in 0..<3000 {
@@ -76,7 +76,7 @@ struct RetainedDigestTests {
         #expect(Set(topics).count == 3000)
     }
 
-    @Test("sending the buckets that differ makes two stores equal")
+    @Test("two retained stores become equal by exchanging the buckets whose digests differ")
     func synchronises() {
         let left = RetainedStore()
         let right = RetainedStore()
@@ -102,7 +102,7 @@ struct RetainedDigestTests {
         #expect(left.digests(nowMilliseconds: 0) == right.digests(nowMilliseconds: 0))
     }
 
-    @Test("concurrent updates give the same contents as sequential ones")
+    @Test("concurrent updates leave the retained store with the same contents as sequential ones")
     func threads() {
         let shared = RetainedStore()
         let single = RetainedStore()

@@ -20,7 +20,10 @@ struct RetainedLevelTests {
         return found
     }
 
-    @Test("each child level is listed once, with whether it has a message and child levels", arguments: [1, 2, 100])
+    @Test(
+        "browsing retained topics lists each child level once, with whether it has a message and children",
+        arguments: [1, 2, 100]
+    )
     func levels(limit: Int) {
         let store = RetainedStore()
         for (index, topic) in ["a", "a/b", "a/b/c", "a/d/e", "a-b", "/x", "b/", "c/d/e/f"].enumerated() {
@@ -34,7 +37,7 @@ struct RetainedLevelTests {
         #expect(self.levels(store, "z", limit: limit).isEmpty)
     }
 
-    @Test("levels with only tombstones are omitted, and many tombstones do not hide a later level")
+    @Test("browsing retained topics omits levels with only tombstones, and many tombstones hide no later level")
     func deleted() {
         let store = RetainedStore()
         for index in 1...10_000 { store.set("gone/\(index)", "", stamp: UInt64(index)) }

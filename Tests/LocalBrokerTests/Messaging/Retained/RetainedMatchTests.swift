@@ -36,7 +36,7 @@ struct RetainedMatchTests {
         #expect(store.topics(filter, chunk: 100) == found)
     }
 
-    @Test("topics are returned in level order, each before its descendants")
+    @Test("retained topics are returned in level order, each before its descendants")
     func order() {
         let store = RetainedStore()
         for topic in ["a-b", "a/b", "a", "a/b/c", "ab", "a/!"] {
@@ -46,7 +46,7 @@ struct RetainedMatchTests {
     }
 
     @Test(
-        "iterating over two stores finds each topic once, even if they advance at different rates",
+        "iterating over two retained stores finds each topic once, even if they advance at different rates",
         arguments: [1, 2, 5, 100]
     )
     func twoStores(limit: Int) {
@@ -71,7 +71,7 @@ struct RetainedMatchTests {
     }
 
     @Test(
-        "matching random topics and filters agrees with a naive reference implementation",
+        "the retained store matches random topics and filters like a naive reference implementation",
         arguments: [1, 2, 3] as [UInt64]
     )
     func random(seed: UInt64) {
@@ -100,7 +100,7 @@ struct RetainedMatchTests {
     }
 
     @Test(
-        "a selective filter skips subtrees that cannot match",
+        "a search of the retained store skips the subtrees that its filter cannot match",
         arguments: ["x/+/temperature", "+/500/temperature", "x/#"]
     )
     func skips(filter: String) {
@@ -121,7 +121,7 @@ struct RetainedMatchTests {
         #expect(found.entries.count == 5 || found.next == nil)
     }
 
-    @Test("a topic that exists throughout an iteration is returned exactly once, despite other changes")
+    @Test("a retained topic that exists throughout an iteration is returned exactly once, despite other changes")
     func cursorSurvivesChanges() {
         var generator = SplitMix64(seed: 99)
         let store = RetainedStore()

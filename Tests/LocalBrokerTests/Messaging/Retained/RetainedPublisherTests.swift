@@ -14,7 +14,7 @@ struct RetainedPublisherTests {
     }
 
     @Test(
-        "the publisher and a QoS 2 origin in the same field can both be read",
+        "a retained message's publisher and its QoS 2 origin can both be read from their shared field",
         arguments: [nil, MessageOrigin(node: 1, publisher: 2, packetID: 3, batch: 4)]
     )
     func both(origin: MessageOrigin?) {
@@ -26,7 +26,7 @@ struct RetainedPublisherTests {
         }
     }
 
-    @Test("a truncated publisher field is treated as absent")
+    @Test("a retained message's truncated publisher field is treated as absent")
     func cut() {
         let bytes = Self.bytes()
         for count in bytes.indices {
@@ -34,7 +34,7 @@ struct RetainedPublisherTests {
         }
     }
 
-    @Test("the publisher does not affect an entry's digest")
+    @Test("a retained entry has the same digest with and without its publisher")
     func digests() {
         let entries = [Self.bytes(), []].map { origin in
             Array("a".utf8).withUnsafeBytes { text in

@@ -16,7 +16,7 @@ struct RetainedStoreTests {
         #expect(self.store.bytes == 6)
     }
 
-    @Test("an earlier timestamp and a repeated message are both superseded")
+    @Test("the retained store ignores a message with an earlier timestamp, and a repeat of the current one")
     func earlierLoses() {
         self.store.set("a", "new", stamp: 10)
         #expect(self.store.set("a", "old", stamp: 9) == .superseded)
@@ -24,7 +24,7 @@ struct RetainedStoreTests {
         #expect(self.store.get("a") == "new")
     }
 
-    @Test("at equal timestamps the greater record wins, in either order")
+    @Test("of two retained messages with equal timestamps, the greater record wins in either order of arrival")
     func tieBreak() {
         let other = RetainedStore()
         self.store.set("a", "x", stamp: 5)
@@ -36,7 +36,7 @@ struct RetainedStoreTests {
         #expect(self.store.digests(nowMilliseconds: 0) == other.digests(nowMilliseconds: 0))
     }
 
-    @Test("at equal timestamps the tombstone wins, in either order")
+    @Test("a tombstone wins against a retained message with an equal timestamp, in either order of arrival")
     func tombstoneWinsTies() {
         let other = RetainedStore()
         self.store.set("a", "x", stamp: 5)
@@ -61,7 +61,7 @@ struct RetainedStoreTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("clearing a topic that has no value leaves a tombstone: a peer may have one")
+    @Test("clearing a topic without a retained message leaves a tombstone that blocks an older message")
     func clearUnknown() {
         #expect(self.store.set("a", "", stamp: 6) == .stored)
         #expect(self.store.set("a", "late", stamp: 5) == .superseded)
@@ -70,7 +70,7 @@ struct RetainedStoreTests {
 
 @Suite("Retained store: limits")
 struct RetainedLimitTests {
-    @Test("a new topic over the limit is refused, a known one is not")
+    @Test("at its count limit, the retained store refuses a new topic but still updates an existing one")
     func countLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 2))
         store.set("a", "1", stamp: 1)
@@ -82,7 +82,7 @@ struct RetainedLimitTests {
         #expect(store.topics("#") == ["a", "c"])
     }
 
-    @Test("bytes are limited, for new topics and for growing ones")
+    @Test("the retained store refuses a new or larger message that would exceed its byte limit")
     func bytesLimit() {
         let store = RetainedStore(limits: RetainedLimits(bytesMax: 10))
         #expect(store.set("a", "12345", stamp: 1) == .stored)
@@ -93,7 +93,7 @@ struct RetainedLimitTests {
         #expect(store.bytes == 10)
     }
 
-    @Test("messages from peers are accepted up to twice the limits")
+    @Test("the retained store accepts messages from peers up to twice its limits")
     func peersOverLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 1))
         store.set("a", "1", stamp: 1)
@@ -101,7 +101,7 @@ struct RetainedLimitTests {
         #expect(store.set("c", "1", stamp: 1, origin: .peer) == .countLimit)
     }
 
-    @Test("tombstones are limited too, and the oldest are evicted")
+    @Test("the retained store evicts the oldest tombstones when they exceed its count limit")
     func tombstoneLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 3))
         for stamp in [4, 1, 5, 2, 3] as [UInt64] {
@@ -110,7 +110,7 @@ struct RetainedLimitTests {
         #expect(store.dump == ["t3 3 ", "t4 4 ", "t5 5 "])
     }
 
-    @Test("expired messages make room for new ones")
+    @Test("a full retained store accepts a new message once an old one has expired")
     func expiredMakeRoom() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 1))
         store.set("a", "1", stamp: 1, expiry: 100)
@@ -127,7 +127,7 @@ struct RetainedExpiryTests {
         HybridTimestamp(milliseconds: milliseconds)
     }
 
-    @Test("an expired message is not returned, even before it is purged")
+    @Test("an expired retained message is not returned, even before it is purged")
     func expires() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1), expiry: 100)
         #expect(self.store.get("a", now: 99) == "x")
@@ -148,7 +148,7 @@ struct RetainedExpiryTests {
         #expect(self.store.bytes == 0)
     }
 
-    @Test("purging replaces an expired message with a temporary tombstone")
+    @Test("purging replaces an expired retained message with a temporary tombstone")
     func purgesExpired() {
         self.store.set(octets("a"), "a long value", stamp: self.stamp(1), expiry: 100)
         #expect(self.store.purge(nowMilliseconds: 99))
@@ -164,7 +164,7 @@ struct RetainedExpiryTests {
         #expect(self.store.bytes == 0)
     }
 
-    @Test("a message that has already expired on arrival becomes a tombstone")
+    @Test("a retained message that has already expired on arrival becomes a tombstone")
     func expiredOnArrival() {
         self.store.set(octets("a"), "live", stamp: self.stamp(1))
         #expect(self.store.set(octets("a"), "dead", stamp: self.stamp(2), expiry: 5, now: 5) == .stored)
@@ -172,7 +172,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 1)
     }
 
-    @Test("the expiry of a replaced message does not affect its replacement")
+    @Test("the expiry of a replaced retained message does not remove its replacement")
     func replacedDoesNotExpire() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1), expiry: 100)
         self.store.set(octets("a"), "y", stamp: self.stamp(2))
@@ -220,7 +220,7 @@ struct RetainedExpiryTests {
         #expect(self.store.dump == [])
     }
 
-    @Test("a message is not removed because it has expired on a peer whose clock is ahead")
+    @Test("a retained message is kept until its own expiry, even if it has expired on a peer whose clock is ahead")
     func prematureTombstone() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1), expiry: 10_000)
         #expect(self.store.set(octets("a"), "", stamp: self.stamp(1), origin: .peer, now: 5_000) == .superseded)
@@ -228,7 +228,7 @@ struct RetainedExpiryTests {
         #expect(self.store.set(octets("a"), "", stamp: self.stamp(2), origin: .peer, now: 5_000) == .stored)
     }
 
-    @Test("purging is bounded and says when more is due")
+    @Test("a purge of the retained store removes a limited number of entries, and reports whether it has finished")
     func boundedPurge() {
         for index in 0..<10 {
             self.store.set(octets("t\(index)"), "", stamp: self.stamp(UInt64(index)))
@@ -239,7 +239,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("a topic that is updated many times expires at its latest deadline")
+    @Test("a retained topic that is updated many times expires at its latest deadline")
     func manyDeadlines() {
         for index in 1...5000 as ClosedRange<UInt64> {
             self.store.set(octets("a"), "x", stamp: self.stamp(index), expiry: 1_000_000 + index)

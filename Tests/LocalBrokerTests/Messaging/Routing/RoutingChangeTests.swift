@@ -77,7 +77,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [change(1, isPersistent: false)])
     }
 
-    @Test("a filter and the same filter with /# are two filters")
+    @Test("the routing table reports changes to a and a/# as changes to separate filters")
     func filterAndMultiLevel() {
         self.table.apply([.add("a", sessionID(1)), .add("a/#", sessionID(1)), .drop("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a/#", 0), RouteChange("a", nil)])
@@ -112,7 +112,7 @@ struct RoutingChangeTests {
         #expect(self.table.statistics().routeCount == 1)
     }
 
-    @Test("removing a subscription that does not exist changes nothing")
+    @Test("removing a subscription that does not exist leaves the routing table unchanged")
     func unsubscribeMissing() {
         self.table.apply([.add("a/b", sessionID(1))])
         _ = self.log.take()
@@ -121,7 +121,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("a/b") == [sessionID(1)])
     }
 
-    @Test("a retargeted route keeps its options and causes no route change")
+    @Test("moving a route to another subscriber keeps its options and reports no route change")
     func retarget() {
         let route = Route(
             subscriber: sessionID(1),
@@ -139,14 +139,14 @@ struct RoutingChangeTests {
         )
     }
 
-    @Test("retargeting a route that is not there changes nothing")
+    @Test("moving a route that does not exist to another subscriber adds nothing to the routing table")
     func retargetMissing() {
         self.table.apply([.retarget(filter: octets("a"), from: sessionID(1), to: sessionID(2))])
         #expect(self.table.reader(0).subscribers("a") == [])
         #expect(self.table.statistics().filterCount == 0)
     }
 
-    @Test("replacing a peer's set leaves exactly the new set, and other routes alone")
+    @Test("replacing a peer's routes leaves it with exactly the new ones, and does not affect other subscribers")
     func replacePeer() {
         let reader = self.table.reader(0)
         self.table.apply([
@@ -181,7 +181,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("x/7") == [peerID(2)])
     }
 
-    @Test("the snapshot lists exactly the current filters of local sessions")
+    @Test("the routing table's snapshot lists exactly the current filters of local sessions")
     func snapshot() {
         let long = "a-level-that-does-not-fit-into-a-node/+/another-level-that-does-not-fit"
         let filters = ["a", "a/#", "#", "+", "+/+/x", "/", "//#", "$SYS/+", "$SYS", long, long + "/#"]
@@ -191,7 +191,7 @@ struct RoutingChangeTests {
         #expect(self.table.ownRoutes().sorted(by: Self.order) == expected.sorted(by: Self.order))
     }
 
-    @Test("changes and snapshot agree after random operations")
+    @Test("after random subscription changes, the reported route changes add up to the routing table's snapshot")
     func changesAddUp() {
         var generator = SplitMix64(seed: 5)
         var sum: [[UInt8]: UInt8] = [:]

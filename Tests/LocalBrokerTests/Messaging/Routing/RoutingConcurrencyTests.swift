@@ -17,7 +17,7 @@ final class EventLog: Sendable {
 
 @Suite("Routing table: publication")
 struct RoutingPublicationTests {
-    @Test("without active readers, a batch is reported, published and quiesced at once, in that order")
+    @Test("without active readers, a routing batch is reported, published and quiesced at once, in that order")
     func immediate() {
         let table = RoutingTable(readers: 2, seed: 1)
         let log = EventLog()
@@ -27,7 +27,7 @@ struct RoutingPublicationTests {
         #expect(table.poll())
     }
 
-    @Test("an active reader keeps its view, and one that enters later sees the batch")
+    @Test("an active reader of the routing table keeps its view, and one that enters later sees the new routes")
     func readersViews() {
         let table = RoutingTable(readers: 2, seed: 1)
         let early = table.reader(0)
@@ -41,7 +41,7 @@ struct RoutingPublicationTests {
         #expect(early.subscribers("a") == [sessionID(1)])
     }
 
-    @Test("a batch is quiesced when the last reader leaves the old copy")
+    @Test("a routing batch is quiesced when the last reader leaves the table's old copy")
     func leaveFinishes() {
         let table = RoutingTable(readers: 2, seed: 1)
         let readers = [table.reader(0), table.reader(1)]
@@ -61,7 +61,7 @@ struct RoutingPublicationTests {
         readers[0].leave()
     }
 
-    @Test("batches wait while a reader uses the old copy, and are then published together")
+    @Test("routing batches wait while a reader uses the table's old copy, and are then published together")
     func batchesMerge() {
         let table = RoutingTable(readers: 1, seed: 1)
         let reader = table.reader(0)
@@ -76,7 +76,7 @@ struct RoutingPublicationTests {
         #expect(reader.subscribers("c") == [sessionID(1)])
     }
 
-    @Test("a callback may submit the next batch")
+    @Test("a routing batch that is submitted from another batch's callback is published after that callback")
     func callbackApplies() {
         let table = RoutingTable(readers: 1, seed: 1)
         let log = EventLog()
@@ -91,7 +91,7 @@ struct RoutingPublicationTests {
         #expect(table.reader(0).subscribers("b") == [sessionID(2)])
     }
 
-    @Test("a large batch is applied in slices and becomes visible atomically")
+    @Test("a large routing batch is applied in slices and becomes visible atomically")
     func slices() {
         let table = RoutingTable(readers: 1, seed: 1)
         let reader = table.reader(0)
@@ -114,7 +114,7 @@ struct RoutingPublicationTests {
         #expect(log.all.count { $0 == "published" } == 1)
     }
 
-    @Test("an observer that is added during a batch misses no change", arguments: [false, true])
+    @Test("an observer that is added to the routing table during a batch misses no change", arguments: [false, true])
     func observesAmidBatch(isOneCopy: Bool) {
         let table = isOneCopy ? RoutingTable.onlyReader(seed: 1) : RoutingTable(readers: 1, seed: 1)
         table.limitSteps(changesMax: 10) {}
@@ -142,7 +142,10 @@ struct RoutingThreadTests {
         }
     }
 
-    @Test("readers never see half a batch, and every batch is published", .timeLimit(.minutes(10)))
+    @Test(
+        "concurrent readers of the routing table never see half a batch, and every batch is published",
+        .timeLimit(.minutes(10))
+    )
     func noHalfBatches() async {
         let table = RoutingTable(readers: 2, seed: 9)
         let remaining = Atomic<Int>(2)
@@ -246,7 +249,7 @@ struct RoutingThreadTests {
         #expect(table.reader(0).subscribers("a/b") == [sessionID(4000)])
     }
 
-    @Test("no batch is lost when readers leave while batches are submitted", .timeLimit(.minutes(10)))
+    @Test("every routing batch is quiesced even if readers leave while batches are submitted", .timeLimit(.minutes(10)))
     func nothingIsForgotten() async {
         let table = RoutingTable(readers: 2, seed: 12)
         let quiesced = Atomic<Int>(0)

@@ -31,7 +31,7 @@ struct RoutingGenerationTests {
         }
     }
 
-    @Test("a reader keeps its generation for as long as it keeps its view")
+    @Test("a routing table reader sees the same generation until it leaves, despite changes to the table")
     func views() {
         let early = self.table.reader(0)
         let late = self.table.reader(1)

@@ -59,7 +59,7 @@ struct RoutingMatchTests {
         #expect(naiveMatch(filter: example.filter, topic: example.topic) == example.matches)
     }
 
-    @Test("filters match the same topics in a table with many other filters", arguments: cases)
+    @Test("a filter matches the same topics when the routing table has many other filters", arguments: cases)
     func matchesAmongOthers(_ example: Case) {
         let table = RoutingTable(readers: 1, seed: 8)
         let reader = table.reader(0)
@@ -70,14 +70,14 @@ struct RoutingMatchTests {
         #expect(reader.subscribers(example.topic).contains(sessionID(1)) == example.matches)
     }
 
-    @Test("an empty topic matches nothing")
+    @Test("an empty topic matches no route, not even one for #")
     func emptyTopic() {
         let table = RoutingTable(readers: 1, seed: 7)
         table.apply([.add("#", sessionID(1))])
         #expect(table.reader(0).subscribers("").isEmpty)
     }
 
-    @Test("a subscriber with overlapping filters occurs once for each, in different runs")
+    @Test("a topic that matches three filters of one subscriber yields three routes, each in its own run")
     func overlapping() {
         let table = RoutingTable(readers: 1, seed: 7)
         let reader = table.reader(0)
@@ -93,7 +93,7 @@ struct RoutingMatchTests {
         #expect(runCount == 1)
     }
 
-    @Test("topics of many levels match filters of many levels")
+    @Test("a topic of 200 levels matches exact and wildcard filters of the same depth")
     func deepTopics() {
         let table = RoutingTable(readers: 1, seed: 7)
         let reader = table.reader(0)
@@ -104,7 +104,7 @@ struct RoutingMatchTests {
         #expect(reader.subscribers(deep + "/x") == [sessionID(3)])
     }
 
-    @Test("all matching filters are found even if they exceed the initial capacity of the result")
+    @Test("the routing table finds all matching filters even if they exceed the initial capacity of the result")
     func manyRuns() {
         let table = RoutingTable(readers: 1, seed: 7)
         let filters = (0..<64).map { mask in
@@ -114,7 +114,7 @@ struct RoutingMatchTests {
         #expect(table.reader(0).subscribers("x/x/x/x/x/x") == (0..<64).map { sessionID($0) })
     }
 
-    @Test("a route's options are returned unchanged")
+    @Test("the routing table returns a route with its subscriber and options unchanged")
     func options() {
         let table = RoutingTable(readers: 1, seed: 7)
         let route = Route(

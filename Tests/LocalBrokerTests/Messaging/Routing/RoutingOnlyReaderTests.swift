@@ -15,7 +15,7 @@ extension RoutingTable {
 
 @Suite("Routing table: one reader, one copy")
 struct RoutingOnlyReaderTests {
-    @Test("a batch waits while the reader is active, and is applied when it leaves")
+    @Test("a single-copy routing table defers a batch while its reader is active, and applies it afterwards")
     func waits() {
         let table = RoutingTable.onlyReader(seed: 1)
         let reader = table.reader(0)
@@ -32,7 +32,7 @@ struct RoutingOnlyReaderTests {
         #expect(table.poll())
     }
 
-    @Test("a batch is applied at once only if it is short, none is pending, and the reader is inactive")
+    @Test("a single-copy routing table applies a batch at once only if it is short and the table is idle")
     func atOnce() {
         let table = RoutingTable.onlyReader(seed: 1)
         let reader = table.reader(0)
@@ -66,7 +66,10 @@ struct RoutingOnlyReaderTests {
         let elsewhere = Atomic<Int>(0)
     }
 
-    @Test("all batches from other threads are applied on the reader's thread", .timeLimit(.minutes(10)))
+    @Test(
+        "a single-copy routing table applies all batches from other threads on its reader's thread",
+        .timeLimit(.minutes(10))
+    )
     func otherThreads() async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let table = RoutingTable(

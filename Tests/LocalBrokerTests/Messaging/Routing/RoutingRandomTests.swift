@@ -136,7 +136,7 @@ struct RoutingRandomTests {
         #expect(table.statistics().filterCount == model.entries.count)
     }
 
-    @Test("everything that was added can be removed, and nothing is left")
+    @Test("removing thousands of subscriptions in random order leaves the routing table empty")
     func removesAll() {
         var generator = SplitMix64(seed: 77)
         let table = RoutingTable(readers: 1, seed: 1)
@@ -151,7 +151,7 @@ struct RoutingRandomTests {
         #expect(table.reader(0).subscribers("a/0") == [])
     }
 
-    @Test("churn does not make memory grow")
+    @Test("the routing table's memory stays bounded while subscriptions are continually replaced")
     func churn() {
         var generator = SplitMix64(seed: 3)
         let table = RoutingTable(readers: 1, seed: 2)
@@ -180,7 +180,7 @@ struct RoutingRandomTests {
         #expect(table.statistics().routeCount == 0)
     }
 
-    @Test("a large table releases its memory when it becomes empty")
+    @Test("a large routing table releases its memory when it becomes empty")
     func shrinks() {
         let table = RoutingTable(readers: 1, seed: 2)
         let filters = (0..<5000).map { "site/\($0)/a segment that is too long for a node/#" }

@@ -46,7 +46,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 4)
     }
 
-    @Test("the group and its filter are removed when the last member leaves")
+    @Test("a share group and its filter leave the routing table with the group's last member")
     func last() {
         let table = self.table()
         table.apply([.add("$share/g/a/#", sessionID(1)), .add("$share/g/a/#", sessionID(2))])
@@ -59,7 +59,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 0)
     }
 
-    @Test("an offline member is listed separately, and stays offline when its route is retargeted")
+    @Test("a share group lists an offline member separately, and keeps it offline when its route is moved")
     func offline() {
         let table = self.table()
         table.apply([.add("$share/g/t", sessionID(1)), .add("$share/g/t", sessionID(2))])
@@ -74,7 +74,7 @@ struct RoutingShareTests {
         #expect(self.members(table, "t")?.offline.isEmpty == true)
     }
 
-    @Test("after random changes, the groups agree with a reference model", arguments: 0..<8)
+    @Test("after random changes, the routing table's share groups agree with a reference model", arguments: 0..<8)
     func random(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         let table = self.table()
@@ -125,7 +125,7 @@ struct RoutingShareTests {
         #expect(table.ownRoutes().sorted(by: order) == groups.sorted(by: order))
     }
 
-    @Test("a group reports its member count, rounded when large, and whether any member is offline")
+    @Test("a share group reports its member count, rounded when large, and whether any member is offline")
     func reported() {
         let table = self.table()
         let log = ChangeLog()
@@ -143,7 +143,7 @@ struct RoutingShareTests {
         #expect([0, 15, 16, 17, 18, 255, 1000].map { RouteInterest.reported($0) } == [0, 15, 16, 16, 18, 240, 960])
     }
 
-    @Test("a peer's members form one entry in the group, and cause no route change", arguments: [false, true])
+    @Test("a peer's members form one entry in a share group, and cause no route change", arguments: [false, true])
     func peers(isReplaced: Bool) {
         let table = self.table()
         let log = ChangeLog()

@@ -60,7 +60,7 @@ struct ShareChooserTests {
     typealias Strategy = BrokerConfiguration.ShareStrategy
 
     @Test(
-        "every strategy chooses from the best available members, and fails only if there are none",
+        "every share strategy chooses from the best available members, and fails only if there are none",
         arguments: Strategy.allCases
     )
     func always(strategy: Strategy) {
@@ -97,7 +97,7 @@ struct ShareChooserTests {
         }
     }
 
-    @Test("local: messages go to local members, or else are interleaved across peers in proportion")
+    @Test("the local share strategy prefers local members, or else alternates among peers by their member counts")
     func local() {
         let own = Group(present: 3, peers: [(9, .none)]).chosen(.local, times: 300)
         #expect(own == [sessionID(0): 100, sessionID(1): 100, sessionID(2): 100])
@@ -111,7 +111,7 @@ struct ShareChooserTests {
         #expect((3...5).contains(count))
     }
 
-    @Test("round-robin and random: every member on every node gets an equal share")
+    @Test("the round-robin and random share strategies give every member on every node an equal share")
     func evenly() {
         let group = Group(present: 2, peers: [(3, .none), (5, .waiting)])
         #expect(
@@ -125,7 +125,7 @@ struct ShareChooserTests {
         }
     }
 
-    @Test("sticky: the same member is chosen until it leaves")
+    @Test("the sticky share strategy chooses the same member until it leaves")
     func sticky() {
         var group = Group(present: 2, peers: [(3, .none)])
         var chooser = ShareChooser(strategy: .sticky, start: 1)
@@ -138,7 +138,7 @@ struct ShareChooserTests {
     }
 
     @Test(
-        "hash: all nodes agree on a key's node, shares are proportional, and only a leaving node's keys move"
+        "the hash share strategy is consistent and proportional across nodes, and moves only a leaving node's keys"
     )
     func hash() {
         let members: [UInt32] = [2, 4, 10]

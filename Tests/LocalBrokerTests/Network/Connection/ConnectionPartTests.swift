@@ -34,7 +34,7 @@ struct ConnectionPartTests {
         #expect(results == [false, false, false, true, true])
     }
 
-    @Test("a later deadline schedules no second timer, and is not due when the first timer fires")
+    @Test("postponing a connection's deadline schedules no second timer until the first one fires")
     func timer() {
         var timer = ConnectionTimer(now: self.start)
         var scheduled: [NIODeadline] = []
@@ -50,7 +50,7 @@ struct ConnectionPartTests {
         #expect(scheduled == [self.start + .seconds(5), self.start + .seconds(9)])
     }
 
-    @Test("a packet is completed with no more bytes than it needs")
+    @Test("the receive buffer takes only as many bytes as it needs to complete a partial packet")
     func completion() throws {
         var buffer = ReceiveBuffer(packetSizeMax: 100)
         buffer.append(ByteBuffer(bytes: [0x40]))

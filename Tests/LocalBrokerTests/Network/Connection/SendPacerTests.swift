@@ -74,7 +74,11 @@ struct SendPacerTests {
         }
     }
 
-    @Test("a link stays busy, with less than two seconds of data before a reply", arguments: [6, 1000], [1, 60, 300])
+    @Test(
+        "a paced backlog keeps the client's link busy, and delays a reply by less than two seconds",
+        arguments: [6, 1000],
+        [1, 60, 300]
+    )
     func steady(speed: Int, roundTrip: Int) {
         var link = Link(roundTrip: roundTrip)
         let start = link.run(seconds: 15, speed: speed)
@@ -83,7 +87,11 @@ struct SendPacerTests {
         #expect(later.sent >= speed * 19_000)
     }
 
-    @Test("a slow, distant link stays busy, and replies wait one more round trip", arguments: [6, 1000], [600, 1200])
+    @Test(
+        "a paced backlog keeps a high-latency link busy, and delays a reply by at most one more round trip",
+        arguments: [6, 1000],
+        [600, 1200]
+    )
     func slowAndDistant(speed: Int, roundTrip: Int) {
         var link = Link(roundTrip: roundTrip)
         let start = link.run(seconds: 15, speed: speed)
@@ -92,7 +100,7 @@ struct SendPacerTests {
         #expect(later.sent >= speed * 19_000)
     }
 
-    @Test("the window grows as fast as TCP's slow start", arguments: [20, 200, 600, 1200])
+    @Test("the send pacer's window grows as fast as TCP's slow start", arguments: [20, 200, 600, 1200])
     func slowStart(roundTrip: Int) {
         var link = Link(roundTrip: roundTrip, queued: 2_000_000)
         // TCP starts with ten segments and doubles them, so it sends the last byte after seven round trips.
@@ -100,7 +108,7 @@ struct SendPacerTests {
         #expect(link.queued == 0)
     }
 
-    @Test("the window shrinks when the link becomes slower")
+    @Test("the send pacer's window shrinks when the client's link becomes slower")
     func slower() {
         var link = Link(roundTrip: 20)
         _ = link.run(seconds: 10, speed: 100)
@@ -109,7 +117,7 @@ struct SendPacerTests {
         #expect(later.sent == 60_000 && later.waiting < 12_000)
     }
 
-    @Test("the delay that a backlog causes is not mistaken for distance")
+    @Test("the send pacer does not enlarge its window when its own backlog inflates the round-trip time")
     func ownDelay() {
         var link = Link(roundTrip: 20)
         _ = link.run(seconds: 10, speed: 6)
@@ -117,13 +125,17 @@ struct SendPacerTests {
         #expect(link.run(seconds: 10, speed: 6).waiting < 12_000)
     }
 
-    @Test("live messages do not wait while QoS 0 overloads the link", arguments: [1, 25, 45], [30, 55, 200])
+    @Test(
+        "the send pacer does not queue live messages while QoS 0 traffic overloads the link",
+        arguments: [1, 25, 45],
+        [30, 55, 200]
+    )
     func live(speed: Int, unpaced: Int) {
         var link = Link(roundTrip: 20, queued: 0)
         #expect(link.run(seconds: 30, speed: 50, live: speed, unpaced: unpaced).queued == 0)
     }
 
-    @Test("a backlog gets half of a link that QoS 0 overloads")
+    @Test("a paced backlog gets half of a link that QoS 0 traffic overloads")
     func share() {
         var link = Link(roundTrip: 20)
         #expect(link.run(seconds: 30, speed: 50, unpaced: 60).paced >= 25 * 30_000)
@@ -136,7 +148,7 @@ struct SendPacerTests {
         #expect(outcome.waiting < 50 * 2000 && outcome.sent >= 50 * 29_000)
     }
 
-    @Test("a socket that QoS 0 has filled is told apart from one that a backlog has filled")
+    @Test("the send pacer distinguishes a socket filled by QoS 0 traffic from one filled by a backlog")
     func composition() {
         var pacer = SendPacer(now: .uptimeNanoseconds(0))
         pacer.onPaced(bytes: 100)
@@ -146,7 +158,7 @@ struct SendPacerTests {
         #expect(!pacer.isMostlyUnpaced(written: 300_000, buffered: 300_000))
     }
 
-    @Test("a link at its full speed is polled rarely")
+    @Test("the send pacer polls a link that runs at full speed only about twice a second")
     func polls() {
         var link = Link(roundTrip: 20)
         _ = link.run(seconds: 15, speed: 6)
@@ -155,7 +167,7 @@ struct SendPacerTests {
         #expect(link.measurements <= 41)
     }
 
-    @Test("a dead link gets one window and is polled rarely")
+    @Test("the send pacer writes one minimal window to a dead link, and then polls it rarely")
     func dead() {
         var link = Link(roundTrip: 1)
         _ = link.run(seconds: 60, speed: 0)

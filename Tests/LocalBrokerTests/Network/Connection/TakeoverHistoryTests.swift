@@ -22,7 +22,7 @@ struct TakeoverHistoryTests {
         #expect(reports == expected)
     }
 
-    @Test("a full table tracks further client IDs only after its entries expire")
+    @Test("a full takeover history tracks further client IDs only after its entries expire")
     func full() {
         var history = TakeoverHistory()
         for number in 0..<TakeoverHistory.countMax { _ = self.record("\(number)", at: 1, in: &history) }

@@ -6,7 +6,7 @@ import Testing
 /// An input is the beginning of a connection.
 @Suite("Fuzz target for PROXY headers")
 struct ProxyFuzzTarget: FuzzTarget {
-    @Test("the seeds and regression inputs pass")
+    @Test("the PROXY header fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     static func seeds() -> [[UInt8]] { ProxyHeaderTests.goldens.map(\.bytes) }

@@ -65,7 +65,7 @@ struct ProxyHeaderTests {
         ),
     ]
 
-    @Test("a header is parsed only once it is complete, regardless of the bytes that follow", arguments: goldens)
+    @Test("a PROXY header is parsed only once it is complete, regardless of the bytes that follow", arguments: goldens)
     func reads(golden: Golden) throws {
         let source = try golden.source.map { try SocketAddress(ipAddress: $0.0, port: $0.1) }
         let expected = ProxyHeader(source: source, length: golden.bytes.count)
@@ -115,12 +115,12 @@ struct ProxyHeaderTests {
         Garbage(Self.signature + [0x21, 0x11, 0xFF, 0xFF]),
     ]
 
-    @Test("an invalid header is refused as early as possible", arguments: garbage)
+    @Test("an invalid PROXY header is refused without waiting for more bytes", arguments: garbage)
     func refuses(garbage: Garbage) {
         #expect(throws: ProxyHeaderError.self) { try ProxyHeader.parse(garbage.bytes.span.bytes) }
     }
 
-    @Test("a corrupt header is parsed or refused without reading past its end", arguments: 1...50)
+    @Test("a corrupt PROXY header is parsed or refused without reading past its end", arguments: 1...50)
     func fuzz(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         for golden in Self.goldens {
@@ -148,7 +148,10 @@ struct ProxyHeaderTests {
 
     static func line(_ source: String) -> [UInt8] { Array("PROXY TCP4 \(source) 10.0.0.1 56324 1883\r\n".utf8) }
 
-    @Test("the client's address comes from the header, or from the socket if the header has none", arguments: goldens)
+    @Test(
+        "a client's address comes from its PROXY header, or from the socket if the header has none",
+        arguments: goldens
+    )
     func address(golden: Golden) async throws {
         var configuration = Self.configuration()
         configuration.allowsPublicAddresses = true
@@ -200,7 +203,7 @@ struct ProxyHeaderTests {
         }
     }
 
-    @Test("a connection without a header is closed, counted, and others are served")
+    @Test("a connection without the required PROXY header is closed and counted, and other clients are served")
     func missing() async throws {
         try await TestBroker.run(Self.configuration()) { broker in
             let client = try await broker.client()
@@ -215,7 +218,7 @@ struct ProxyHeaderTests {
         }
     }
 
-    @Test("a header and CONNECT can arrive byte by byte, and large packets work afterwards")
+    @Test("a PROXY header and CONNECT can arrive byte by byte, and large packets work afterwards")
     func split() async throws {
         try await TestBroker.run(Self.configuration()) { broker in
             let client = try await broker.client()

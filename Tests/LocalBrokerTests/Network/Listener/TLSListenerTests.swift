@@ -12,7 +12,7 @@ import X509
 @Suite("MQTT over TLS")
 struct TLSListenerTests {
     @Test(
-        "messages of any size pass both ways",
+        "payloads from 0 bytes to 1 MB are published and delivered over TLS and secure WebSocket",
         arguments: [(TLSVersion.tlsv12, false), (.tlsv13, false), (.tlsv13, true)]
     )
     func messages(version: TLSVersion, isWebSocket: Bool) async throws {
@@ -228,7 +228,7 @@ struct TLSListenerTests {
         ),
     ]
 
-    @Test("an unusable file prevents startup, and the error gives its name and the reason", arguments: wrongFiles)
+    @Test("an unusable TLS file prevents startup, and the error gives its name and the reason", arguments: wrongFiles)
     func wrongFile(wrong: WrongFile) async throws {
         try await TestCertificates.run { certificates in
             var configuration = BrokerConfiguration.test()

@@ -32,14 +32,14 @@ struct WebSocketDecoderTests {
     }
 
     /// The example in RFC 6455, 5.7.
-    @Test("the specification's masked example is read")
+    @Test("the masked example frame of RFC 6455 decodes to its payload")
     func example() {
         let result = Self.decode([[0x82, 0x85, 0x37, 0xFA, 0x21, 0x3D, 0x7F, 0x9F, 0x4D, 0x51, 0x58]])
         #expect(result.payload == Array("Hello".utf8))
         #expect(result.error == nil)
     }
 
-    @Test("frames are understood wherever they are split in two")
+    @Test("WebSocket frames decode to the same content however their bytes are split")
     func split() {
         let bytes =
             TestWebSocket.frame(0x02, Array("abcdefghijk".utf8)) + TestWebSocket.frame(0x89, Array("ping".utf8))
@@ -57,7 +57,7 @@ struct WebSocketDecoderTests {
         #expect(single.payload == whole.payload && single.controls == whole.controls && single.error == nil)
     }
 
-    @Test("a random payload survives random framing, masking and splitting", arguments: 1...20)
+    @Test("a random payload survives random WebSocket framing, masking and splitting", arguments: 1...20)
     func random(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         var sent: [UInt8] = []
@@ -85,7 +85,7 @@ struct WebSocketDecoderTests {
         #expect(result.error == nil)
     }
 
-    @Test("a frame of the maximum length is accepted, and a longer one is refused from its header")
+    @Test("a WebSocket frame of the maximum length is accepted, and a longer one is refused from its header")
     func largest() {
         let largest = TestWebSocket.frame(0x82, Array(repeating: 1, count: 70_000))
         #expect(Self.decode([largest], payloadMax: 70_000).error == nil)
@@ -96,7 +96,7 @@ struct WebSocketDecoderTests {
         }
     }
 
-    @Test("random bytes are decoded or refused without a crash", arguments: 1...200)
+    @Test("the WebSocket decoder accepts or refuses random bytes without a crash", arguments: 1...200)
     func fuzz(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         for _ in 0..<50 {

@@ -48,7 +48,7 @@ struct WebSocketHandlerTests {
     static let closeNormally = TestWebSocket.frame(0x88, [0x03, 0xE8])
     static let closed: [UInt8] = [0x88, 2, 0x03, 0xE8]
 
-    @Test("after its close frame, the broker waits two seconds for the client's")
+    @Test("after sending a WebSocket close frame, the broker waits two seconds for the client's close frame")
     func unanswered() throws {
         let harness = try Harness()
         harness.close()
@@ -60,7 +60,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == nil)
     }
 
-    @Test("the client's close frame ends the wait at once, and frames before it are ignored")
+    @Test("a closing WebSocket ignores other frames, and closes at once when the client's close frame arrives")
     func responds() throws {
         let harness = try Harness()
         harness.close()
@@ -81,7 +81,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == Self.closed)
     }
 
-    @Test("after a half-close, a full close takes effect at once")
+    @Test("a half-closed WebSocket closes at once on a full close, without a second close frame")
     func halfClose() throws {
         let harness = try Harness()
         harness.close(.output)
@@ -94,7 +94,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == nil)
     }
 
-    @Test("nothing is written after the close frame")
+    @Test("a write after the WebSocket close frame fails and sends nothing")
     func writeAfterClose() throws {
         let harness = try Harness()
         harness.close(.output)

@@ -20,7 +20,10 @@ struct WebSocketListenerTests {
         try await TestBroker.run(configuration, body)
     }
 
-    @Test("messages of any size pass both ways", arguments: [ProtocolVersion.v311, .v5])
+    @Test(
+        "payloads from 0 bytes to 500 kB are published and delivered over WebSocket",
+        arguments: [ProtocolVersion.v311, .v5]
+    )
     func messages(version: ProtocolVersion) async throws {
         try await Self.run { broker in
             let client = try await broker.connect("a", version, prepare: TestTransport.webSocket())
@@ -89,7 +92,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("the request may arrive byte by byte, directly followed by the first frame")
+    @Test("a WebSocket upgrade request is accepted byte by byte, even if the first frame follows directly")
     func requestInPieces() async throws {
         try await Self.run { broker in
             let wire = try await TestWire(to: broker.address)
@@ -313,7 +316,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a broker that stops closes with 1001")
+    @Test("a stopping broker sends DISCONNECT and closes a WebSocket with code 1001")
     func stop() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)

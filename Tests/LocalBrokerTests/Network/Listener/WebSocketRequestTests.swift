@@ -212,7 +212,7 @@ struct WebSocketRequestTests {
     }
 
     @Test(
-        "a request in another protocol is refused with a hint about that protocol",
+        "a WebSocket listener refuses another protocol with status 400 and a hint about that protocol",
         arguments: [
             ([0x16, 0x03, 0x01], "TLS"), ([0x10, 0x0C, 0x00, 0x04], "MQTT"), (Array("SSH-2.0-x\r\n".utf8), "SSH"),
             ([0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A], "--ws-proxy-protocol"),
@@ -246,7 +246,10 @@ struct WebSocketRequestTests {
         )
     }
 
-    @Test("a corrupt request is accepted, refused or left incomplete, without a crash", arguments: 1...100)
+    @Test(
+        "a corrupt WebSocket upgrade request is accepted, refused or left incomplete, without a crash",
+        arguments: 1...100
+    )
     func fuzz(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let valid = Array(Self.valid("GET /mqtt HTTP/1.1", [:]).utf8)

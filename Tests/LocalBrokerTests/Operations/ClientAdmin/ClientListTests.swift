@@ -32,7 +32,7 @@ struct ClientListTests {
         return clients
     }
 
-    @Test("the list shows the connection of a connected client and the queue length of an offline one")
+    @Test("the client list shows the connection of a connected client and the queue length of an offline one")
     func description() async throws {
         try await TestBroker.run { broker in
             let start = BrokerShared.wallClock()
@@ -55,7 +55,7 @@ struct ClientListTests {
         }
     }
 
-    @Test("a client with a clean session leaves the list when it disconnects")
+    @Test("a client with a clean session leaves the client list when it disconnects")
     func ended() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -154,7 +154,7 @@ struct ClientListTests {
         }.get()
     }
 
-    @Test("many sessions are scanned in batches, and all are listed")
+    @Test("the client list scans many sessions in batches, and includes all of them")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let ids = (100_000..<100_010 + 2 * Shard.listingStep).map { "\($0)" }

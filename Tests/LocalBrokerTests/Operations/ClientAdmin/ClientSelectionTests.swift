@@ -31,7 +31,7 @@ struct ClientSelectionTests {
         return (page.clients.map(\.id), page.hasMore)
     }
 
-    @Test("a page has the first clients by identifier, whatever the input order, and says whether more follow")
+    @Test("a page of clients has the lowest client IDs, whatever the input order, and says whether more follow")
     func order() {
         let ids = (10..<60).map { "c\($0)" }
         var generator = SplitMix64(seed: 7)
@@ -68,7 +68,7 @@ struct ClientSelectionTests {
         #expect(page.clients.first?.since == 5)
     }
 
-    @Test("very long identifiers end a page early, and it reports that more follow")
+    @Test("very long client IDs end a page of the client list early, and the page reports that more follow")
     func longIdentifiers() {
         let ids = (10..<40).map { "\($0)" + String(repeating: "x", count: 65_000) }
         let page = Self.page(ids.map { Self.client($0) }, countMax: 100)

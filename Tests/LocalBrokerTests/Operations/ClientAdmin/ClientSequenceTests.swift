@@ -30,7 +30,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("a list that is read in several pages has each client once")
+    @Test("a client list that spans several pages has each client once")
     func parts() async throws {
         try await TestBroker.run { broker in
             // The identifiers are so long that 16 of them fill a page.
@@ -41,7 +41,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("lookup by identifier finds connected and offline clients, and nothing without a session")
+    @Test("a lookup by client ID finds connected and offline clients, and nothing without a session")
     func one() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", .v311, isPersistent: true)
@@ -56,7 +56,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("lookup always finds a client that keeps changing shards")
+    @Test("a lookup by client ID always finds a client that keeps changing shards")
     func moving() async throws {
         try await TestBroker.run { broker in
             try await broker.connect("c", isPersistent: true).abort()

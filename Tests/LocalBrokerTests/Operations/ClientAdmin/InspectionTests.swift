@@ -58,7 +58,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("the busiest clients come first")
+    @Test("the list of busiest clients is sorted by traffic, highest first")
     func busiest() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.connect("silent")
@@ -82,7 +82,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("rates cover the time since the last query, and are reused for queries within a second")
+    @Test("a client's traffic rates cover the time since the last query, and are reused for queries within a second")
     func rates() {
         let begin = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var meter = TrafficMeter()

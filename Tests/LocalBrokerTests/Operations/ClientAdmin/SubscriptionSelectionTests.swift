@@ -25,7 +25,7 @@ struct SubscriptionSelectionTests {
         return pages
     }
 
-    @Test("each subscription is listed once, in order", arguments: [1, 2, 5, 12, 13])
+    @Test("paging through subscriptions lists each one once, in order", arguments: [1, 2, 5, 12, 13])
     func order(limit: Int) {
         let rows = self.rows(clients: ["a", "a!", "ab", "é"], filters: ["#", "x", "x/y"])
         let pages = self.pages(Array(rows.reversed()) + rows, limit: limit)
@@ -33,7 +33,7 @@ struct SubscriptionSelectionTests {
         #expect(pages.allSatisfy { !$0.isEmpty })
     }
 
-    @Test("long names give short pages and short cursors")
+    @Test("very long client IDs and filters shorten the pages of subscriptions, and their cursors stay short")
     func longNames() {
         let long = String(repeating: "x", count: 65_534)
         let names = [long + "a", long + "b"]

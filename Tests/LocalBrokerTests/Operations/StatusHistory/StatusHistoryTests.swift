@@ -10,7 +10,7 @@ struct StatusHistoryTests {
         return history
     }
 
-    @Test("samples are divided among the points that they overlap")
+    @Test("the status history divides each sample among the points in time that it overlaps")
     func resampling() {
         let points = self.history([(5, 1000), (15, 1100), (25, 1300)]).points(.hour, until: 30)
         let expected: [[Double]] = [[], [50, 15, 5], [150, 30, 10], [100, 15, 5]]
@@ -18,14 +18,14 @@ struct StatusHistoryTests {
         #expect(Array(points.suffix(4)) == expected)
     }
 
-    @Test("a pause leaves a gap and no spike")
+    @Test("a pause in sampling leaves a gap in the status history, not a spike")
     func pause() {
         let points = self.history([(0, 0), (10, 10), (50, 9000), (60, 9010)]).points(.hour, until: 60)
         let expected: [[Double]] = [[10, 30, 10], [], [], [], [], [10, 30, 10]]
         #expect(Array(points.suffix(6)) == expected)
     }
 
-    @Test("samples that arrive out of order are ignored")
+    @Test("the status history ignores samples that arrive out of order")
     func outOfOrder() {
         let points = self.history([(0, 10), (0, 11), (1, 9), (10, 20)]).points(.hour, until: 10)
         let expected: [Double] = [10, 30, 10]

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Client events under $SYS")
 struct ClientEventTopicTests {
-    @Test("an identifier becomes exactly one topic level")
+    @Test("a client ID is escaped and truncated to form exactly one level of a $SYS event topic")
     func levels() {
         #expect(ClientEventMessage.level(for: "Presse ä-4") == "Presse ä-4")
         #expect(ClientEventMessage.level(for: "a/+#%2F\n\u{85}") == "a%2F%2B%23%252F%0A%C2%85")
@@ -17,7 +17,7 @@ struct ClientEventTopicTests {
         #expect(ClientEventMessage.level(for: longest + "y") == longest + "%~")
     }
 
-    @Test("the payload is escaped JSON")
+    @Test("a $SYS client event's payload is JSON, with special characters in the client ID escaped")
     func payload() {
         var message = ClientEventMessage("disconnected", clientID: "\"\\\n", node: "a", milliseconds: 7)
         message.add(.ended(.sessionTakenOver))
@@ -25,7 +25,7 @@ struct ClientEventTopicTests {
         #expect(message.payload == start + #""reason":"taken-over","reason_code":142}"#)
     }
 
-    @Test("events beyond the backlog limit are counted and reported")
+    @Test("client events beyond the backlog limit are reported on $SYS/clients/missed")
     func backlog() async throws {
         try await TestBroker.run(.test { $0.publishesClientEvents = true }) { broker in
             let watcher = try await broker.connect("watcher")

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Load averages")
 struct LoadAverageTests {
-    @Test("the average converges on a steady rate from below")
+    @Test("a load average converges on a steady rate from below")
     func steady() {
         var average = LoadAverage(windowSeconds: 60)
         var last = 0.0
@@ -16,7 +16,7 @@ struct LoadAverageTests {
         #expect(abs(average.perMinute - 300) < 0.01)
     }
 
-    @Test("the average decays to 1/e after one idle window", arguments: [60.0, 300, 900])
+    @Test("a load average decays to 1/e after one idle window", arguments: [60.0, 300, 900])
     func decay(window: Double) {
         var average = LoadAverage(windowSeconds: window)
         average.add(1_000_000, in: 1e9 * window)
@@ -25,7 +25,7 @@ struct LoadAverageTests {
         #expect(abs(average.perMinute / full - 0.3679) < 0.001)
     }
 
-    @Test("one long interval counts as much as several short ones")
+    @Test("one long interval changes a load average as much as several short ones at the same rate")
     func intervals() {
         var long = LoadAverage(windowSeconds: 300)
         var short = LoadAverage(windowSeconds: 300)
@@ -34,7 +34,7 @@ struct LoadAverageTests {
         #expect(abs(long.perMinute - short.perMinute) < 1e-9)
     }
 
-    @Test("an interval of no length changes nothing")
+    @Test("an interval of zero length leaves a load average unchanged")
     func empty() {
         var average = LoadAverage(windowSeconds: 60)
         average.add(5, in: 1)

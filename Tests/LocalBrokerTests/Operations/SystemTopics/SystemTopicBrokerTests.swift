@@ -77,7 +77,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("an interval of 0 publishes nothing")
+    @Test("with a $SYS interval of 0, the broker publishes no $SYS topics")
     func off() async throws {
         try await TestBroker.run(.test { $0.systemIntervalSeconds = 0 }) { broker in
             let client = try await broker.connect("a")
@@ -86,7 +86,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("added statistics are available to the first client and are polled at each interval")
+    @Test("statistics that are added to $SYS reach the first client and are polled at each interval")
     func others() async throws {
         let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
         let calls = Atomic<Int>(0)
@@ -134,7 +134,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("many sessions are counted in batches, and none is missed")
+    @Test("the broker status counts many sessions in batches, and misses none")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)

@@ -9,7 +9,7 @@ struct SystemTopicsTests {
         messages.last { $0.topic == "$SYS/broker/" + name }?.payload
     }
 
-    @Test("the first update has one value for every topic")
+    @Test("the first $SYS update has one value for every topic")
     func first() {
         var topics = SystemTopics()
         var status = BrokerStatus()
@@ -22,7 +22,7 @@ struct SystemTopicsTests {
         #expect(Self.value("load/bytes/sent/15min", in: messages) == "0.00")
     }
 
-    @Test("later updates contain only changed values")
+    @Test("$SYS updates after the first contain only the values that changed")
     func changes() {
         var topics = SystemTopics()
         var status = BrokerStatus()
@@ -35,7 +35,7 @@ struct SystemTopicsTests {
         #expect(names == ["uptime", "retained messages/count", "messages/stored", "store/messages/count"])
     }
 
-    @Test("added statistics are published with the broker's own, and again only when they change")
+    @Test("statistics that are added to $SYS are published with the broker's own, and again only when they change")
     func others() {
         var topics = SystemTopics()
         let status = BrokerStatus()
@@ -47,7 +47,7 @@ struct SystemTopicsTests {
         #expect(later == [SystemTopics.Message(topic: "$SYS/broker/ring/members", payload: "3")])
     }
 
-    @Test("the maximum number of clients stays when they leave")
+    @Test("$SYS/broker/clients/maximum keeps its value when clients disconnect")
     func maximum() {
         var topics = SystemTopics()
         var status = BrokerStatus()
@@ -77,7 +77,7 @@ struct SystemTopicsTests {
     }
 
     @Test(
-        "averages are formatted with two decimal places",
+        "$SYS load averages are formatted with two decimal places",
         arguments: [(0, "0.00"), (0.004, "0.00"), (1.005e6, "1005000.00"), (12.349, "12.35"), (3.5, "3.50")]
     )
     func decimal(value: Double, text: String) {

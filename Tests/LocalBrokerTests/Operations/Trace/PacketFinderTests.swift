@@ -13,7 +13,7 @@ struct PacketFinderTests {
         return Array(buffer: buffer)
     }
 
-    @Test("packets are found however the stream is split", arguments: 0..<20 as Range<UInt64>)
+    @Test("a client trace finds every packet however the byte stream is split", arguments: 0..<20 as Range<UInt64>)
     func parts(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let sizes = (0..<30).map { _ in [0, 1, 120, 130, 4090, 4096, 5000, 20_000].randomElement(using: &random) ?? 0 }
@@ -36,7 +36,7 @@ struct PacketFinderTests {
         #expect(found.map(\.bytes) == expected.map { Array($0.prefix(PacketFinder.keptBytes)) })
     }
 
-    @Test("an invalid remaining length ends the search")
+    @Test("a client trace finds no further packets after an invalid Remaining Length")
     func nonsense() {
         var finder = PacketFinder()
         var count = 0

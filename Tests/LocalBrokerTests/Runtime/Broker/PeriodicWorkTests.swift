@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Periodic work")
 struct PeriodicWorkTests {
-    @Test("stopping waits for work in progress to finish")
+    @Test("stopping periodic work waits for a run in progress to finish")
     func stop() async throws {
         let work = PeriodicWork()
         let counts = Mutex((begun: 0, ended: 0))
@@ -20,7 +20,7 @@ struct PeriodicWorkTests {
         #expect(counts.withLock { $0.begun == $0.ended })
     }
 
-    @Test("stopping does not wait for work that may hang", .timeLimit(.minutes(1)))
+    @Test("stopping periodic work does not wait for a run that is marked as possibly hanging", .timeLimit(.minutes(1)))
     func hanging() async throws {
         let work = PeriodicWork()
         let end = AsyncStream.makeStream(of: Void.self)

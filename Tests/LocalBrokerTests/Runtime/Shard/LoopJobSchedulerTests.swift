@@ -22,7 +22,7 @@ struct LoopJobSchedulerTests {
         }
     }
 
-    @Test("no job runs during another one's pause")
+    @Test("a background job that is added during another job's pause waits until that pause ends")
     func sharedPause() {
         let loop = EmbeddedEventLoop()
         let scheduler = LoopJobScheduler(loop: loop)
@@ -54,7 +54,7 @@ struct LoopJobSchedulerTests {
         #expect(try await nextTurn.futureResult.get() >= end + LoopJobScheduler.pause)
     }
 
-    @Test("a job runs one step per turn, however often it is scheduled")
+    @Test("a background job runs one step per turn, however often it is scheduled")
     func once() {
         let loop = EmbeddedEventLoop()
         let scheduler = LoopJobScheduler(loop: loop)

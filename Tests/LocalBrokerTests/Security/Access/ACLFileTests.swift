@@ -35,7 +35,7 @@ struct ACLFileTests {
         #expect(rules.coverage(of: Array(filter.utf8)) == expected)
     }
 
-    @Test("without a rule everything is denied")
+    @Test("an ACL file without rules denies publishing and subscribing")
     func empty() throws {
         let rules = try self.rules("# nothing\n\n")
         #expect(!self.publishes(rules, "a"))
@@ -196,7 +196,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "an invalid line is reported with its line number",
+        "an invalid line in an ACL file is reported with its line number",
         arguments: [
             "topik a", "topic", "topic read a/#/b", "pattern", "pattern %c/#/a", "user", "clientid", "topic $share/g/a",
             "pattern a+/%c", "topic dney a/#", "topic living room/+", "topic deny", "topic read", "pattern dney a/%c",

@@ -115,7 +115,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("decisions are cached per topic, QoS and retain flag")
+    @Test("the authorizer's decisions are cached per topic, QoS and retain flag")
     func cached() async throws {
         try await self.run { broker, authorizer in
             let client = try await broker.connect("c1")

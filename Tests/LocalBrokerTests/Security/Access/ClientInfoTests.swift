@@ -23,7 +23,7 @@ struct ClientInfoTests {
         try #require(try await broker.connection(of: id) { $0.clientInfo() })
     }
 
-    @Test("what an authenticator attaches is kept with the connection")
+    @Test("a value that the authenticator attaches is available in that connection's ClientInfo")
     func attachment() async throws {
         try await TestBroker.run(.test { $0.access.authenticator = TestAuthenticator() }) { broker in
             _ = try await broker.connect("c")
@@ -157,7 +157,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("an authenticator can be tested without a broker")
+    @Test("an authenticator can be called with a hand-built request, without a broker")
     func request() async {
         let authenticator = TestAuthenticator()
         var connect = Connect.credentials("u", "secret", id: "")

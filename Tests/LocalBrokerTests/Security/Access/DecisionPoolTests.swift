@@ -58,7 +58,7 @@ struct DecisionPoolTests {
         return self.events.all
     }
 
-    @Test("one address may fill the pool, but its newest requests are evicted when other addresses need room")
+    @Test("one address may fill the decision pool, but its newest requests are evicted when others need room")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }
@@ -78,7 +78,7 @@ struct DecisionPoolTests {
         #expect(pool.pendingCount == 4)
     }
 
-    @Test("evicted decisions that ignore cancellation are limited too")
+    @Test("the decision pool limits the number of evicted decisions that ignore their cancellation")
     func boundedGivenUp() async throws {
         let pool = DecisionPool(pendingMax: 2, timeout: .hours(1))
         for index in 1...6 {
@@ -91,7 +91,7 @@ struct DecisionPoolTests {
         #expect(try await self.responses() == ["2 busy", "4 busy", "5 busy", "6 busy"])
     }
 
-    @Test("a completed decision frees its place in the pool")
+    @Test("a completed access decision frees its place in the decision pool")
     func freed() async throws {
         let pool = DecisionPool(pendingMax: 1, timeout: .hours(1))
         for index in 1...3 {
@@ -136,7 +136,7 @@ struct FairSchedulerTests {
         return task
     }
 
-    @Test("addresses take turns, regardless of how much work each has queued")
+    @Test("client addresses take turns at expensive work, regardless of how much each has queued")
     func turns() async throws {
         for name in ["a1", "a2", "a3", "a4"] { _ = try await self.submit(name, one) }
         for name in ["b1", "b2"] { _ = try await self.submit(name, two) }
@@ -145,7 +145,7 @@ struct FairSchedulerTests {
         #expect(self.events.all == ["a1", "a2", "b1", "c1", "a3", "b2", "a4"])
     }
 
-    @Test("a task that is cancelled while waiting is skipped, and the next one runs")
+    @Test("a task that is cancelled while it waits for the work scheduler is skipped, and the next one runs")
     func cancelled() async throws {
         _ = try await self.submit("a1", one)
         let waiting = try await self.submit("b1", two)

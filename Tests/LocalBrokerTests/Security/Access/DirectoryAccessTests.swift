@@ -87,7 +87,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("only the right password and client ID are accepted")
+    @Test("a directory user logs in only with the right password, and with its client ID if it is bound to one")
     func logins() async throws {
         try await self.run { broker in
             try await broker.change(.user("bound", id: "one"), .addUser(name: "none", user: DirectoryUser()))
@@ -157,7 +157,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("denials, bans and disabling apply to the authenticated name")
+    @Test("the directory's denials, bans and disabled users apply to the name that the authenticator returns")
     func authenticatedName() async throws {
         try await self.run { configuration, _ in
             configuration.access.authenticator = Badge()
@@ -175,7 +175,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("roles and the ACL file add up, and a denial in either wins")
+    @Test("a client gets the permissions of both its roles and the ACL file, and a denial in either wins")
     func rolesAndFile() async throws {
         try await self.run { configuration, files in
             configuration.access.aclFile = try files.write("acl", "user alice\ntopic +/safe\ntopic deny home/cellar\n")
@@ -188,7 +188,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("anonymous clients follow their role while connected")
+    @Test("a change to the anonymous role applies to anonymous clients that are already connected")
     func anonymous() async throws {
         try await self.run { configuration, _ in
             configuration.listeners[0].anonymous = .everyone

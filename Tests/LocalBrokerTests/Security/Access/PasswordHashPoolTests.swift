@@ -12,7 +12,7 @@ struct PasswordHashPoolTests {
     /// These tests wait for tasks, which may be scheduled very late when all tests run in parallel.
     private static let seconds = 600
 
-    @Test("a hash is created, stored as text, and verified")
+    @Test("a password hash that is stored as text and parsed again verifies only the right password")
     func verify() async throws {
         let stored = try await PasswordHash.hash("secret", iterations: 4096).description
         let hash = try PasswordHash(stored)

@@ -17,7 +17,7 @@ struct PasswordTests {
         #expect(try PasswordHash("\(hash)") == hash)
     }
 
-    @Test("the hash has the format of PostgreSQL and RFC 5803")
+    @Test("a password hash is written in the format of PostgreSQL and RFC 5803")
     func form() throws {
         // The keys of RFC 7677's example: user "user", password "pencil".
         let salt = try #require(Base64.decode("W22ZaJ0SNY7soEsUEjb6gQ=="))
@@ -29,7 +29,7 @@ struct PasswordTests {
         )
     }
 
-    @Test("too few iterations are raised to the minimum")
+    @Test("a password hash that is requested with too few iterations gets the minimum of 4096")
     func iterations() {
         #expect(PasswordHash.make(password: "a", iterations: 1).effort.sha256Rounds == 4096)
         #expect(PasswordHash.defaultIterations >= 210_000)
@@ -54,7 +54,7 @@ struct PasswordTests {
     }
 
     @Test(
-        "a malformed hash is refused",
+        "a malformed password hash is refused",
         arguments: [
             "", "secret", "$6$abc$def", "$7$101$AAAA", "$7$0$AAAA$AAAA", "SCRAM-SHA-256$4096:AAAA$AAAA:AAAA",
             "SCRAM-SHA-256$x:AAAA$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:AAAA",
@@ -84,13 +84,13 @@ struct PasswordTests {
         #expect("\(file)" == text)
     }
 
-    @Test("CRLF line endings and a missing final newline are accepted")
+    @Test("a password file may have CRLF line endings and no final newline")
     func lineEnds() throws {
         let file = try PasswordFile("alice:\(self.alice)\r\nbob:\(self.bob)")
         #expect(file.users == ["alice", "bob"])
     }
 
-    @Test("adding, changing and removing users preserves comments")
+    @Test("adding, changing and removing users preserves a password file's comments")
     func change() throws {
         let empty = try PasswordFile("# people\n")
         let one = try empty.setting(user: "alice", hash: self.alice)
@@ -104,12 +104,12 @@ struct PasswordTests {
         #expect(removed.removing(user: "alice") == nil)
     }
 
-    @Test("an invalid line is reported with its line number", arguments: ["alice", ":x", "a\u{1}:x"])
+    @Test("an invalid line in a password file is reported by its number", arguments: ["alice", ":x", "a\u{1}:x"])
     func wrongLine(line: String) {
         #expect { try PasswordFile("# one\n\n\(line)\n") } throws: { ($0 as? AccessFileError)?.line == 3 }
     }
 
-    @Test("a duplicate user is refused")
+    @Test("a password file that lists a user twice is refused, with the line of the second entry")
     func twice() {
         let text = "alice:\(self.alice)\nalice:\(self.bob)\n"
         #expect { try PasswordFile(text) } throws: { ($0 as? AccessFileError)?.line == 2 }

@@ -103,7 +103,7 @@ struct RemoteKeysTests {
         #expect(schedule.delay(afterSuccess: false) == .seconds(10))
     }
 
-    @Test("only an unknown key identifier causes a fetch, which replaces the set")
+    @Test("only a token with an unknown key ID causes a fetch, which replaces the JWT key set")
     func rotation() async throws {
         let (old, new) = (try await JWKSSigner("old"), try await JWKSSigner("new"))
         let source = JWKSSource(old.document)
@@ -121,7 +121,7 @@ struct RemoteKeysTests {
         #expect(await old.isAccepted(by: remote) == false)
     }
 
-    @Test("unusable responses keep the previous set, in memory and on disk")
+    @Test("an unusable response from the JWT key source leaves the previous key set in memory and on disk")
     func unusable() async throws {
         try await TestFiles.run { files in
             let (signer, other) = (try await JWKSSigner("one"), try await JWKSSigner("two"))
@@ -152,7 +152,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("without a set, tokens get 'server busy' unless a key file verifies them")
+    @Test("until a JWT key set has been fetched, tokens get 'server busy' unless a key file verifies them")
     func decisions() async throws {
         try await TestFiles.run { files in
             let (local, distant) = (try await JWKSSigner("local"), try await JWKSSigner("distant"))
@@ -167,7 +167,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("a key source requires an audience")
+    @Test("a JWT key source is refused if no audience is configured")
     func audience() {
         #expect(throws: BrokerError.self) { try self.verifier(JWKSSource(nil), audience: nil) }
     }

@@ -46,7 +46,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(Self.final, to: &server)))
     }
 
-    @Test("a client that assumes the server has no channel binding is accepted")
+    @Test("the SCRAM server accepts a client that assumes it has no channel binding")
     func channelBindingFlag() {
         var server = self.server()
         let first = self.send("y,,n=user,r=abc", to: &server)
@@ -54,7 +54,7 @@ struct SCRAMTests {
     }
 
     @Test(
-        "a first message that is malformed or requests an unsupported feature is refused",
+        "the SCRAM server refuses a first message that is malformed or requests an unsupported feature",
         arguments: [
             "", "n", "n,,", "n,,n=user", "n,,r=abc,n=user", "n,,n=,r=abc", "n,,n=user,r=", "p=tls-unique,,n=user,r=abc",
             "n,,m=x,n=user,r=abc", "n,,n=user,r=abc,m=x", "n,,n=us=er,r=abc", "n,,n=user,r=a\u{1}c", "x,,n=user,r=abc",
@@ -67,7 +67,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(Self.final, to: &server)))
     }
 
-    @Test("escaped commas and equals signs in a user name are decoded")
+    @Test("the SCRAM server decodes escaped commas and equals signs in a user name")
     func escapes() {
         var server = self.server()
         var queried: String?
@@ -79,7 +79,7 @@ struct SCRAMTests {
     }
 
     @Test(
-        "an invalid final message is refused",
+        "the SCRAM server refuses an invalid final message from the client",
         arguments: [
             "", "c=biws", Self.final.replacing("biws", with: "eSws"), Self.final.replacing("r=rO", with: "r=rP"),
             Self.final.replacing("p=dH", with: "p=dI"), Self.final.replacing("p=dH", with: "p=H"), Self.final + ",x=y",
@@ -92,7 +92,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(text, to: &server)))
     }
 
-    @Test("no proof matches the verifier of an unknown user")
+    @Test("a SCRAM exchange fails against the decoy verifier of an unknown user")
     func nobody() {
         var server = self.server()
         let nobody = SCRAMVerifier(salt: [1, 2, 3], iterations: 4096)
@@ -100,7 +100,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(Self.final, to: &server)))
     }
 
-    @Test("a message beyond the limit is refused")
+    @Test("the SCRAM server refuses a message that exceeds its size limit")
     func tooLong() {
         var server = self.server()
         let name = String(repeating: "a", count: SCRAMServer.messageBytesMax)

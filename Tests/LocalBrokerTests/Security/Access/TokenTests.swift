@@ -85,7 +85,7 @@ struct TokenTests {
         #expect(validate("iat", .number(1_000_000)) != nil)
     }
 
-    @Test("audience and issuer are checked only if they are configured")
+    @Test("a token's audience and issuer are checked only if they are configured")
     func audience() {
         let user: [String: JWTClaimValue] = ["sub": .string("a")]
         for (claim, isValid) in [
@@ -188,7 +188,7 @@ struct TokenTests {
         }
     }
 
-    @Test("the secret may be in a JSON Web Key")
+    @Test("a token is verified with an HMAC secret that is given as a JSON Web Key")
     func webKeySecret() async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()

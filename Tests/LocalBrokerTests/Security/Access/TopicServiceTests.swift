@@ -46,7 +46,7 @@ struct TopicServiceTests {
     }
 
     @Test(
-        "an outage disconnects a publisher without an acknowledgement",
+        "an outage of the authorization service disconnects a publisher without an acknowledgement",
         arguments: [ProtocolVersion.v311, .v5],
         [QoS.atLeastOnce, .exactlyOnce]
     )
@@ -59,7 +59,7 @@ struct TopicServiceTests {
         }
     }
 
-    @Test("an outage disconnects a subscriber, which keeps its subscriptions and its queue")
+    @Test("an outage of the authorization service disconnects a subscriber, but keeps its subscriptions and queue")
     func subscriber() async throws {
         try await self.run { broker, service in
             let (client, _) = try await broker.connected(self.login("s"))
@@ -85,7 +85,7 @@ struct TopicServiceTests {
         }
     }
 
-    @Test("decisions about messages are cached, also during an outage")
+    @Test("the authorization service's publish decisions are cached, and still apply during an outage")
     func cache() async throws {
         try await self.run { broker, service in
             let (client, _) = try await broker.connected(self.login("p"))
@@ -99,7 +99,7 @@ struct TopicServiceTests {
         }
     }
 
-    @Test("cached decisions are bounded and expire")
+    @Test("the cache of the authorization service's decisions is bounded, and its entries expire")
     func cacheLimits() {
         let access = ServiceAccess(Service())
         let checks = (0...ServiceAccess.responsesMax).map { TopicCheck(kind: 0, topic: Array("\($0)".utf8)) }
@@ -109,7 +109,7 @@ struct TopicServiceTests {
         #expect(counts == [ServiceAccess.responsesMax, 0])
     }
 
-    @Test("each of many filters gets its own decision")
+    @Test("each of many filters in one query gets its own decision from the authorization service")
     func manyFilters() async {
         let checks = (0..<50).map {
             TopicCheck(kind: TopicCheck.subscribe, topic: Array(($0 % 2 == 0 ? "ok/\($0)" : "no/\($0)").utf8))

@@ -13,7 +13,7 @@ struct VerifiedPasswordsTests {
         return cache.page(after: &serial, countMax: .max)
     }
 
-    @Test("an entry matches only its password and its hashes")
+    @Test("a cached password verification matches only the same password and the same hashes")
     func matching() {
         let cache = VerifiedPasswords()
         #expect(!cache.contains([1], for: [self.hash]))
@@ -24,7 +24,7 @@ struct VerifiedPasswordsTests {
         #expect(!cache.contains([1], for: [self.hash, self.newHash]))
     }
 
-    @Test("the cache never accepts a user without hashes")
+    @Test("the cache of verified passwords never accepts a user without hashes")
     func lockedUser() {
         let cache = VerifiedPasswords()
         cache.insert([1], for: [])
@@ -42,7 +42,7 @@ struct VerifiedPasswordsTests {
         #expect(self.announcements(of: second) == self.announcements(of: first))
     }
 
-    @Test("the cache is bounded, and pages skip evicted entries")
+    @Test("the cache of verified passwords is bounded, and its pages for peers skip evicted entries")
     func bounds() {
         let (first, second) = (VerifiedPasswords(capacity: 4), VerifiedPasswords(capacity: 2))
         for password: UInt8 in 0..<6 { first.insert([password], for: [self.hash]) }

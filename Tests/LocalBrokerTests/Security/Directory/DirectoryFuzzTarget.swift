@@ -9,7 +9,7 @@ import Testing
 struct DirectoryFuzzTarget: FuzzTarget {
     private static let known = DirectoryFormatTests.golden.compactMap { try? DirectoryRecord(bytes: $0) }
 
-    @Test("the seeds and regression inputs pass")
+    @Test("the directory record fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
     static func seeds() throws -> [[UInt8]] {

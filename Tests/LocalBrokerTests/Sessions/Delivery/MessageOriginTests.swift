@@ -30,7 +30,7 @@ struct MessageOriginTests {
 
     // MARK: Values
 
-    @Test("a record's origin survives a round trip, and is omitted unless keepsOrigin is set")
+    @Test("a message record's origin survives a round trip, and is omitted unless keepsOrigin is set")
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()

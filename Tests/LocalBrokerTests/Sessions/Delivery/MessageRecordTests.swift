@@ -7,7 +7,7 @@ import Testing
 @Suite("The record of a message")
 struct MessageRecordTests {
     @Test(
-        "a record survives a round trip",
+        "a message record keeps its topic, payload, properties, QoS, flags and times through a round trip",
         arguments: [QoS.atMostOnce, .atLeastOnce, .exactlyOnce],
         [false, true]
     )
@@ -44,7 +44,7 @@ struct MessageRecordTests {
         }
     }
 
-    @Test("shifting the expiry changes only those records in a buffer that have one")
+    @Test("shifting the expiry times in a buffer changes only those message records that have one")
     func shiftedExpiry() {
         var buffer = ByteBuffer()
         let messages: [(expiry: UInt64, stamp: UInt64)] = [(5_000, 0), (0, 0), (7_000, 9), (0, 9), (100, 0)]
@@ -102,7 +102,7 @@ struct MessageRecordTests {
         ([0, 0, 0, 1] as [UInt8]).withUnsafeBytes { #expect(NamedGroups($0)?.key == nil) }
     }
 
-    @Test("a truncated record or one with unknown flags is rejected without reading past its end")
+    @Test("a message record that is truncated or has unknown flags is rejected without reading past its end")
     func corruption() {
         var buffer = ByteBuffer()
         withMessage(topic: "topic", payload: "", properties: [1, 1], expiry: 1, stamp: 1) {
@@ -118,7 +118,7 @@ struct MessageRecordTests {
         }
     }
 
-    @Test("the remaining expiry is rounded up and 0 once it has passed")
+    @Test("a message's remaining expiry is rounded up to whole seconds, and is 0 once it has expired")
     func expiry() {
         withMessage(expiry: 10_500) { message in
             #expect(message.remainingExpiry(nowMilliseconds: 0) == 11)
@@ -131,7 +131,7 @@ struct MessageRecordTests {
 
 @Suite("The buffer of messages for another shard")
 struct CrossShardBufferTests {
-    @Test("the buffer passes each message to the other shard with its receivers")
+    @Test("the cross-shard buffer returns each message in order, with its publisher and its receivers")
     func walk() {
         var buffer = CrossShardBuffer()
         for index in 0..<3 {

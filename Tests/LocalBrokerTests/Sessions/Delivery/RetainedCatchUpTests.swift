@@ -150,7 +150,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["a", "b"], afterSeconds: 3)
     }
 
-    @Test("a ledger tells apart payloads with the same topic and timestamp")
+    @Test("a session's ledger distinguishes retained payloads with the same topic and timestamp")
     func equalTimestampsInLedger() {
         let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
         var state = SessionState()
@@ -161,7 +161,10 @@ struct RetainedCatchUpTests {
         #expect(!hasOther)
     }
 
-    @Test("the store adopts a message that survives only in a queue", arguments: ["", "lost"])
+    @Test(
+        "the retained store adopts a newer retained message that survives only in a session's queue",
+        arguments: ["", "lost"]
+    )
     func lostValue(payload: String) throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)
@@ -172,7 +175,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == (payload.isEmpty ? nil : payload))
     }
 
-    @Test("an adopted message loses its subscriber's subscription identifiers")
+    @Test("the retained store removes the subscription identifiers from a message that it adopts from a queue")
     func subscriptionIdentifiers() throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)
@@ -182,7 +185,7 @@ struct RetainedCatchUpTests {
         #expect(entry?.withRecord { MessageRecord.read($0).map { Array($0.properties) } } == [0x01, 0x01])
     }
 
-    @Test("the store adopts nothing from a bridge's queue")
+    @Test("the retained store does not adopt messages from a bridge's queue")
     func bridgeQueue() throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)

@@ -22,7 +22,10 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("each message goes to one member, and all members get some", arguments: [ProtocolVersion.v311, .v5])
+    @Test(
+        "each message goes to exactly one member of a share group, and every member gets some",
+        arguments: [ProtocolVersion.v311, .v5]
+    )
     func oneMember(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             var members: [TestClient] = []
@@ -49,7 +52,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("two groups get a message each, and a member's ordinary subscription another copy")
+    @Test("a client in two share groups and with an ordinary subscription receives a message three times")
     func groupsAndOrdinary() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")

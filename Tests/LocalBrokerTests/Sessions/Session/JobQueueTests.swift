@@ -17,7 +17,10 @@ struct JobQueueTests {
         log.storedThrough = number
     }
 
-    @Test("removing entries anywhere keeps the others in order", arguments: 0..<20 as Range<UInt64>)
+    @Test(
+        "removing messages from anywhere in a session's queue keeps the others in order",
+        arguments: 0..<20 as Range<UInt64>
+    )
     func removal(seed: UInt64) {
         var log = SessionQueue()
         var expected = Array(1...300)
@@ -37,7 +40,7 @@ struct JobQueueTests {
         }
     }
 
-    @Test("identifiers wrap within their range, and none is in flight twice")
+    @Test("packet identifiers wrap within a session's assigned range, and none is in flight twice")
     func wrapping() {
         var log = SessionQueue()
         log.staysInRange = true
@@ -67,7 +70,10 @@ struct JobQueueTests {
         #expect(isBlocked && isFree)
     }
 
-    @Test("the copies of a session use disjoint ranges", arguments: 0..<16 as Range<UInt16>)
+    @Test(
+        "restarted, taken-back and promoted copies of a session use disjoint ranges of packet identifiers",
+        arguments: 0..<16 as Range<UInt16>
+    )
     func replicas(index: UInt16) {
         let own = IdentifierRange(containing: index << 12)
         var offsets = PacketIDOffsets(seed: UInt64(index))
@@ -81,7 +87,7 @@ struct JobQueueTests {
     }
 
     @Test(
-        "a will waits for 1.5 times the keep alive, within one to ten minutes",
+        "after a failover, a will is delayed by 1.5 times the keep alive, within one to ten minutes",
         arguments: [(0, 600), (5, 60), (60, 90), (400, 600), (65_535, 600)] as [(UInt16, UInt32)]
     )
     func willDelay(keepAlive: UInt16, seconds: UInt32) {

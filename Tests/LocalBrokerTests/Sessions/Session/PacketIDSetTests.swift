@@ -4,7 +4,7 @@ import Testing
 
 @Suite("A set of packet identifiers")
 struct PacketIDSetTests {
-    @Test("the set holds exactly the inserted identifiers, over the whole range")
+    @Test("PacketIDSet holds exactly the inserted identifiers, from 1 to 65,535")
     func members() {
         var set = PacketIDSet()
         #expect(!set.contains(1))

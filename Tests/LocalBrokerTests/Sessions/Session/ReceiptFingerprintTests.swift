@@ -17,7 +17,7 @@ struct ReceiptFingerprintTests {
         return set
     }
 
-    @Test("unresumed exchanges count as abandoned once a new message is released")
+    @Test("after a reconnect, unresumed QoS 2 exchanges count as abandoned once the client releases a new message")
     func abandonedAfterRelease() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -30,7 +30,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("unresumed exchanges count as abandoned once an identifier is reused, until the next connection")
+    @Test("unresumed QoS 2 exchanges count as abandoned once an identifier is reused, until the next connection")
     func abandonedAfterReuse() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -52,7 +52,7 @@ struct ReceiptFingerprintTests {
     }
 
     @Test(
-        "storage has every unreleased fingerprint after each batch, and nothing after the last release",
+        "the fingerprints of unreleased QoS 2 messages are stored with each batch, and deleted after release",
         arguments: 1...20
     )
     func storage(seed: UInt64) {

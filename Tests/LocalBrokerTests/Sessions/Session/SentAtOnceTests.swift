@@ -38,7 +38,7 @@ struct SentAtOnceTests {
     }
 
     @Test(
-        "messages sent at once, with or without records, mix correctly with queued ones",
+        "a session's queue keeps its order and counts when immediately sent and queued messages are mixed",
         arguments: 1...20 as ClosedRange<UInt64>
     )
     func mixed(seed: UInt64) {

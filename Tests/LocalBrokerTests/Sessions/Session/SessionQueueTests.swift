@@ -138,7 +138,7 @@ struct SessionQueueTests {
         }
     }
 
-    @Test("out-of-order acknowledgements free the window at once, and the memory when the oldest is finished")
+    @Test("out-of-order acknowledgements free the send window at once, and the memory after the oldest one")
     func outOfOrder() {
         var queue = self.queue(["1", "2", "3"])
         _ = self.send(&queue)
@@ -249,7 +249,7 @@ struct SessionQueueTests {
         #expect(queue.unfinishedCount == 2)
     }
 
-    @Test("a message that cannot be retransmitted is finished")
+    @Test("a message that cannot be retransmitted is removed from the queue, and the next one is sent")
     func unsendable() {
         var queue = self.queue(["1", "2"])
         _ = self.send(&queue)

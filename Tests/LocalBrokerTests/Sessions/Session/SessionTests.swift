@@ -241,7 +241,7 @@ struct SessionTests {
         }
     }
 
-    @Test("messages beyond the queue's limit are dropped and counted, the oldest are kept")
+    @Test("a full session queue drops and counts new messages, and keeps the oldest")
     func queueLimit() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 3 }) { broker in
             let publisher = try await broker.connect("p")

@@ -261,7 +261,10 @@ struct StoredTailTests {
 
     enum End: CaseIterable { case cleanStart, expiryZero, anotherLife }
 
-    @Test("nothing of an ended session is left", arguments: End.allCases)
+    @Test(
+        "ending a session deletes its long stored queue, except for messages that another session needs",
+        arguments: End.allCases
+    )
     func ended(end: End) async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -327,7 +330,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("messages that expire in the tail are not sent")
+    @Test("messages that expire in the stored part of a long queue are dropped instead of sent")
     func expired() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -348,7 +351,7 @@ struct StoredTailTests {
 
     // MARK: Limits
 
-    @Test("messages in the tail count against the queue's message limit", arguments: [false, true])
+    @Test("messages that are only in storage count against the queue's message limit", arguments: [false, true])
     func messageLimit(dropsOldest: Bool) async throws {
         let storage = MemoryStorage()
         let configuration = self.configuration(storage) {
@@ -366,7 +369,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("messages in the tail count against the queue's byte limit")
+    @Test("messages that are only in storage count against the queue's byte limit")
     func byteLimit() async throws {
         let configuration = self.configuration(MemoryStorage()) { $0.maximumQueuedBytes = 10_000 }
         try await TestBroker.run(configuration) { broker async throws in
@@ -382,7 +385,7 @@ struct StoredTailTests {
 
     // MARK: Faults
 
-    @Test("a failed read of the tail is retried")
+    @Test("a failed read of a long queue from storage is retried, and no message is lost")
     func failedRead() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -401,7 +404,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("the tail can be delivered while the disk is full")
+    @Test("the stored part of a long queue is delivered even while the disk is full")
     func fullDisk() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage) { $0.queueMemoryBytes = 2048 }) { broker async throws in

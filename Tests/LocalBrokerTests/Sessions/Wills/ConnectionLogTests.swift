@@ -116,7 +116,7 @@ struct ConnectionLogTests {
         #expect(current?.mergeEpoch == 9)
     }
 
-    @Test("ledgers distinguish clients and connections, but not a presumed will from the real one")
+    @Test("a will's ledger key differs by client and connection, but is the same for a presumed and a real will")
     func ledgerKeys() {
         let connections = [self.connection(1, 1), self.connection(1, 1), self.connection(1, 2), self.connection(2, 1)]
         var ids = connections.map { MessageID(willOf: $0) }
