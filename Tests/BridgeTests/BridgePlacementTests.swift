@@ -113,14 +113,14 @@ struct BridgePlacementTests {
         node.expect(.start, after: restarts ? 3 : 60, ["a": nil])
     }
 
-    @Test("a node that lost the bridge to another does not restart it while a poll shows no active node")
+    @Test("a node that lost the bridge to another waits before restarting it, even if a poll shows no active node")
     func displaced() {
         var node = PlacementDriver()
         node.placement.onDisplaced(now: node.now)
         node.expect(.start, after: 1, ["z": .standby])
     }
 
-    @Test("a standby probes after 30 seconds of failures, and takes over only after a successful probe")
+    @Test("a standby probes the remote broker after the bridge has failed for 30 s, and takes over only on success")
     func failedModem() {
         var node = PlacementDriver()
         node.expect(nil, after: 10, ["a": .failing(29)])

@@ -13,7 +13,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity == PeerActivity())
     }
 
-    @Test("a member that is proven dead does not contest the session, even after the links forget the proof")
+    @Test("a member that is proven dead is no rival for a bridge's session, even after the links forget the proof")
     func provenDeath() {
         var node = PlacementDriver()
         node.poll(["a": .active])

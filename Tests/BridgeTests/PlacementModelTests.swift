@@ -136,7 +136,10 @@ private struct PlacementModel {
 
 @Suite("Placement in a simulated cluster")
 struct PlacementModelTests {
-    @Test("after any faults, exactly one node with a working modem keeps the bridge", arguments: UInt64(0)..<24)
+    @Test(
+        "after random faults, the bridge settles on exactly one node that can reach the remote broker",
+        arguments: UInt64(0)..<24
+    )
     func converges(seed: UInt64) {
         var model = PlacementModel(seed: seed)
         for _ in 0..<20 {

@@ -276,7 +276,7 @@ struct ClientTests {
         }
     }
 
-    @Test("concurrent requests each get their own response")
+    @Test("concurrent MQTT requests from one client each get their own response")
     func requests() async throws {
         try await TestServer.run { server in
             try await MQTTClient.withClient(server.client("asking")) { requester in

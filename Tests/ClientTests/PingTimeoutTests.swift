@@ -20,7 +20,7 @@ struct PingTimeoutTests {
         #expect(self.expiry { $0 * 1000 } == 111)
     }
 
-    @Test("an upload that stops making progress times out")
+    @Test("the client's ping times out if the upload ahead of it stops making progress")
     func stalled() {
         #expect(self.expiry { min($0, 20) * 1000 } == 31)
     }

@@ -159,7 +159,7 @@ struct QueueLogTests {
         #expect(found.message[userProperty: "name"] == "value")
     }
 
-    @Test("the files of another client or of a later release are refused")
+    @Test("a client refuses disk queue files from another client ID or from a later release")
     func otherFiles() throws {
         var log = QueueLog(clientID: "a")
         var message = OutgoingMessage(Message("t", "x"))

@@ -5,7 +5,7 @@ import Testing
 @Suite("Addresses of servers")
 struct ServerAddressTests {
     @Test(
-        "an address is parsed from its usual spellings, with default scheme, port and path",
+        "a server address is parsed from its usual spellings, with default scheme, port and path",
         arguments: [
             ("gateway-1", "mqtt://gateway-1:1883"),
             ("gateway-1:1884", "mqtt://gateway-1:1884"),
@@ -23,7 +23,7 @@ struct ServerAddressTests {
     }
 
     @Test(
-        "an invalid address is refused as a configuration error",
+        "an invalid server address is refused as a configuration error",
         arguments: ["", "http://a", "a:0", "a:b:c", "mqtt://a/b", "unix:run", "a b"]
     )
     func invalid(text: String) {

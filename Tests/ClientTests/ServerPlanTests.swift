@@ -7,7 +7,7 @@ import Testing
 struct ServerPlanTests {
     private static let servers: [ServerAddress] = ["a", "b", "c"]
 
-    @Test("each server is tried once per round, and the pause before a round doubles up to a limit")
+    @Test("the client tries each server once per round, and doubles the pause between rounds up to a limit")
     func rounds() {
         var longest = [0.0, 0, 0, 0, 0]
         for seed in 0..<200 as Range<UInt64> {
@@ -41,7 +41,7 @@ struct ServerPlanTests {
         #expect(plan.next(using: &generator).pause == 0)
     }
 
-    @Test("the servers in a redirect are tried first, over the same transport")
+    @Test("a redirected client tries the referenced servers first, over the same transport")
     func reference() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(["mqtts://a"], Reconnect())

@@ -24,7 +24,7 @@ struct DocumentationTests {
         return String(decoding: bytes[0..<count], as: UTF8.self)
     }
 
-    @Test("the bytes of the documented example match the encoder and the decoder")
+    @Test("the example bytes in the link protocol's documentation match the encoder and the decoder")
     func example() throws {
         let section = try #require(try self.page().components(between: "## 10. An example", and: nil))
         let block = try #require(section.components(between: "```\n", and: "```"))

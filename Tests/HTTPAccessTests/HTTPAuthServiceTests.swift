@@ -97,7 +97,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("names and passwords cannot add fields to a request")
+    @Test("special characters in names and passwords cannot add fields to an HTTP authentication request")
     func escaping() throws {
         var request = AuthenticationRequest(clientID: "+&a=%", userName: "\"\\\n", password: [0])
         request.remoteAddress = try SocketAddress(ipAddress: "::ffff:10.0.0.1", port: 1)
@@ -133,7 +133,7 @@ struct HTTPAuthServiceTests {
         #expect(await self.outcome(service.logIn(self.login)) == "denied")
     }
 
-    @Test("a name that the service copies into a filter is not expanded as a placeholder")
+    @Test("an EMQX grant is refused if it copies a client name such as %c into a filter")
     func placeholderName() {
         #expect(throws: AccessFileError.self) {
             try EMQXRules(names: ["%c", "other"]).grant(.object(["all": .array([.string("users/%c/#")])]))
@@ -160,7 +160,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("an outage and its end are logged without secrets")
+    @Test("an outage of the authentication service and its end are logged without secrets")
     func logging() async throws {
         let script = Script((200, "secret"), (204, ""), (204, ""))
         let service = try script.service(.emqx)
@@ -169,7 +169,7 @@ struct HTTPAuthServiceTests {
         #expect(!script.log.contains("secret"))
     }
 
-    @Test("a service that fails intermittently is logged once in ten seconds")
+    @Test("an authentication service that fails intermittently is logged once in ten seconds")
     func logLimit() {
         var reports = OutageReports()
         let start = ContinuousClock.now

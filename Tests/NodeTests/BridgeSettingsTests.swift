@@ -163,7 +163,7 @@ struct BridgeSettingsTests {
         #expect(settings.bridges.configurations.last == expected)
     }
 
-    @Test("a reload changes only bridges, and names the settings that require a restart")
+    @Test("a reload applies changed bridge settings, and names the other settings that require a restart")
     func reload() throws {
         let initial = try Self.settings(Self.minimal + "    retain: false\n").items
         let edited = try Self.settings(Self.minimal + "    keep-alive: 5\nmqtt-port: 1884\n")

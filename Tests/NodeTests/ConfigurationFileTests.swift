@@ -131,7 +131,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "Unicode spaces count as spaces in indentation, after keys and around values",
+        "Unicode spaces in a settings file count as spaces in indentation, after keys and around values",
         arguments: [
             "mqtt:\n\u{A0}\u{A0}port:\u{A0}1893", "mqtt:\n  port: \u{A0}1893\u{A0}", "mqtt-port\u{A0}: 1893",
             "\"mqtt-port\":\u{3000}1893 # a:\u{A0}b",
@@ -145,7 +145,7 @@ struct ConfigurationFileTests {
         #expect(layer.entries.map(\.values) == [["1893"]])
     }
 
-    @Test("Unicode spaces inside a value or inside quotes are preserved")
+    @Test("Unicode spaces inside a setting's value or inside quotes are preserved")
     func ownSpaces() throws {
         let layer = try Self.read("data: /srv/a:\u{A0}b\npassword-file: \"/srv/c\u{A0}\"\njoin:\n-\u{A0}n1\n- n2\u{A0}")
         #expect(layer.problems == [])
@@ -175,7 +175,7 @@ struct ConfigurationFileTests {
         #expect(key.problems == ["f line 1: \(FileText.advice)"])
     }
 
-    @Test("aliases that expand exponentially are refused")
+    @Test("YAML aliases that expand exponentially are refused")
     func aliasBomb() throws {
         var yaml = "a0: &a0 {gossip: {port: 1}}\n"
         for level in 1...30 {

@@ -12,7 +12,7 @@ struct ListenerOptionsTests {
 
     private static let certificate = ["--tls-cert=c", "--tls-key=k"]
 
-    @Test("without a certificate there are plain MQTT and WebSocket, on all addresses")
+    @Test("without a certificate, a node has plain MQTT and WebSocket listeners on all addresses")
     func standard() throws {
         let listeners = try Self.listeners()
         #expect(listeners.map(\.name) == ["mqtt", "ws"])
@@ -21,7 +21,7 @@ struct ListenerOptionsTests {
         #expect(listeners.map { $0.webSocket?.path } == [nil, "/mqtt"])
     }
 
-    @Test("a certificate opens the listeners with TLS, and all of them use it")
+    @Test("a certificate adds the TLS listeners, and all of them use it")
     func secure() throws {
         let options = try NodeOptions.parse(
             Self.certificate + [

@@ -49,7 +49,7 @@ struct LogStreamTests {
         )
     }
 
-    @Test("a stalled reader does not block the writer, and the next line that fits reports the dropped lines")
+    @Test("a stalled log reader does not block logging, and the next line that fits reports the dropped lines")
     func full() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)

@@ -18,7 +18,7 @@ struct MessageArgumentsTests {
         return try command.connection.configuration(standard: .v311)
     }
 
-    @Test("the word after a flag is its value even if it starts with a dash, and -h is the host")
+    @Test("node pub takes the word after a flag as its value even if it starts with a dash, and -h as the host")
     func values() throws {
         let command = try Self.pub("-h", "gateway-1", "-t", "-t", "-m", "-5", "-P", "--help", "-u", "-D")
         #expect(command.connection.host == "gateway-1")
@@ -82,7 +82,7 @@ struct MessageArgumentsTests {
     }
 
     @Test(
-        "invalid arguments are refused with a message that names the problem",
+        "node pub refuses invalid arguments with a message that names the problem",
         arguments: [
             (["-m", "x"], "-t"), (["-t", "a"], "-m"), (["-t", "a/+", "-m", "x"], "+ or #"),
             (["-t", "a", "-m", "x", "-n"], "only one"),

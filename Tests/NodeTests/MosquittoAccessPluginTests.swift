@@ -22,7 +22,7 @@ struct MosquittoAccessPluginTests {
     }
 
     @Test(
-        "dynamic security becomes users and an import command",
+        "mosquitto's dynamic security plugin is translated to the users setting and an import command",
         arguments: [
             Self.dynamic, "global_" + Self.dynamic,
             Self.dynamic.replacing("plugin /", with: "plugin_load d /") + "listener 1883\nplugin_use d",
@@ -54,7 +54,7 @@ struct MosquittoAccessPluginTests {
         for part in ["Fix before starting", "hunter2"] { #expect(!translation.yaml.contains(part)) }
     }
 
-    @Test("the superuser URL is translated unless superusers are disabled")
+    @Test("the superuser URL of mosquitto-go-auth is translated unless superusers are disabled")
     func superusers() throws {
         #expect(try self.translate(Self.goAuth).yaml.contains("auth-superuser-url"))
         #expect(

@@ -173,7 +173,10 @@ struct MosquittoDatabaseTests {
         #expect(actual == expected)
     }
 
-    @Test("a client chunk from i386 has no padding after its 20 bytes of fields", arguments: ["1.6.15", "2.1.2"])
+    @Test(
+        "a mosquitto.db from i386, whose client chunks have no padding, is imported like any other",
+        arguments: ["1.6.15", "2.1.2"]
+    )
     func readsUnpaddedClients(version: String) throws {
         let original: [UInt8] = try self.sample(version)
         let packed: [UInt8] = try self.editing(original, type: Self.clientChunk) { $0.removeSubrange(20..<24) }

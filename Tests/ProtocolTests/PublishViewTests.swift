@@ -77,7 +77,7 @@ struct PublishViewTests {
         #expect(view.properties == 6..<18)
     }
 
-    @Test("a view of an acknowledgement refuses other packets")
+    @Test("creating an acknowledgement view of a PINGREQ throws a protocol error")
     func otherPackets() throws {
         let input = bytes("C0 00")
         let frame = try #require(try scan(input))

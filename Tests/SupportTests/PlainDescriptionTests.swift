@@ -33,7 +33,7 @@ struct PlainDescriptionTests {
         #expect(descriptions == ["127.0.0.1:1883", "[fd00::1]:8883", "/run/mqtt.sock", "Unix socket"])
     }
 
-    @Test("an error is described by its reason, without type names")
+    @Test("the plain description of a system or library error gives its reason, without type names")
     func errors() {
         let cases: [(error: any Error, expected: String)] = [
             (IOError(errnoCode: ECONNREFUSED, reason: "connect(descriptor:addr:size:)"), "connection refused"),

@@ -45,7 +45,7 @@ struct TopicMapTests {
         #expect(map.filters.map(\.qos) == [.atLeastOnce, .exactlyOnce])
     }
 
-    @Test("filters are compared without Unicode normalization")
+    @Test("bridge filters that differ only in Unicode normalization stay separate")
     func normalization() {
         #expect(TopicMap(["\u{e9}", "e\u{301}"]).filters.count == 2)
     }

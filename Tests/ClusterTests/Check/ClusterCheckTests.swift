@@ -58,7 +58,7 @@ struct ClusterCheckTests {
         #expect(check.findings == [] && check.tallies.members.all == 1 && check.tallies.replicas.all == 0)
     }
 
-    @Test("a table replica with a wrong digest or count at the same version is reported after several rounds")
+    @Test("a cluster check reports a table replica that keeps a wrong digest or count at the same version")
     func tampered() {
         for change in [{ $0.digest ^= 1 }, { $0.count += 1 }] as [(inout TableState) -> Void] {
             var reports = Self.reports()
@@ -81,7 +81,7 @@ struct ClusterCheckTests {
         #expect(check.findings == [.table(of: "a", at: "b", replica: old, own: Self.table(of: "a"))])
     }
 
-    @Test("a replica of a busy table may match a state that the table's node reports in a later round")
+    @Test("a cluster check accepts a replica of a busy table that matches a state reported in a later round")
     func busyTable() {
         // In the first round the replica is newer than the report of a, which includes that state in the second.
         var first = Self.reports()
@@ -96,7 +96,7 @@ struct ClusterCheckTests {
         #expect(Self.check(first, second).findings == [])
     }
 
-    @Test("a table replica from another boot epoch and a missing one are both reported")
+    @Test("a cluster check reports both a table replica from another boot epoch and a missing one")
     func otherEpochs() {
         var reports = Self.reports()
         reports["b"]?.peers[0].epoch = 0
@@ -119,7 +119,7 @@ struct ClusterCheckTests {
         #expect(check.tallies.retained == .init(good: 2, all: 3))
     }
 
-    @Test("an unresponsive member is reported, and its links are assessed from the other nodes' reports")
+    @Test("a cluster check reports an unresponsive member, and assesses its links from the other nodes' reports")
     func unresponsive() {
         var reports = Self.reports()
         reports["c"] = nil
@@ -138,7 +138,7 @@ struct ClusterCheckTests {
         #expect(check.tallies.replicas == .init(good: 2, all: 2))
     }
 
-    @Test("a member that only one other node knows is reported")
+    @Test("a cluster check reports a member that only one other node knows")
     func unknownNode() {
         var reports = Self.reports()
         reports["b"]?.peers.append(CheckReport.Peer(name: "x", epoch: 1))
@@ -155,7 +155,7 @@ struct ClusterCheckTests {
         #expect(Self.check(first, Self.reports()).findings == [])
     }
 
-    @Test("a report on many peers is split into parts that fit into frames, without losing a peer")
+    @Test("a check report on many peers is split into parts that fit into link frames, without losing a peer")
     func parts() throws {
         var report = CheckReport(request: 9)
         report.states = (0..<256).map { TableState(sequence: .max - $0, count: .max, digest: .max) }
@@ -192,7 +192,7 @@ struct ClusterCheckTests {
         return self.check(reports)
     }
 
-    @Test("of three clocks, the one far from the median is reported, even if it is the checking node's")
+    @Test("a cluster check reports the clock that is far from the median of three, even if it is the node's own")
     func clocks() {
         let day: UInt64 = 86_400
         #expect(Self.check(clocks: ["a": day, "b": day + 60, "c": day - 60]).findings == [])
@@ -206,7 +206,7 @@ struct ClusterCheckTests {
         )
     }
 
-    @Test("a node that lacks an in-sync replica is reported until it has one")
+    @Test("a cluster check reports a node that lacks an in-sync replica, until it has one")
     func withoutReplicaNode() {
         var reports = Self.reports()
         reports["b"]?.lacksReplica = true
@@ -214,7 +214,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports, Self.reports()).findings == [])
     }
 
-    @Test("when two clocks differ, the peer's clock is reported")
+    @Test("if the clocks of only two nodes differ, a cluster check reports the peer's clock")
     func twoClocks() {
         var reports = Self.reports()
         reports["b"]?.wallMilliseconds = 61_000

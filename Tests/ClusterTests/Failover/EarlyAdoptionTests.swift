@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("the newest promoted replica wins, but among several in-sync replicas one with proof of death does")
+    @Test("of rival promoted replicas the newest wins, but among several in-sync ones proof of death decides")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {

@@ -26,7 +26,7 @@ struct MemberRegisterTests {
         #expect(stale == returned && stale.entries["a"]?.isForgotten == false)
     }
 
-    @Test("a member counts as replaced only once its sessions are recovered")
+    @Test("a member counts as replaced by a new node only once its sessions are recovered")
     func replacement() {
         var register = Self.register("a")
         register.onReplaced("a", by: "b")
@@ -72,7 +72,7 @@ struct MemberRegisterTests {
         #expect(choice(peers: ["b"], epoch: 6) == nil, "the name is not new")
     }
 
-    @Test("a full register evicts forgotten members and keeps absent ones")
+    @Test("a full member register evicts forgotten members and keeps offline ones")
     func limit() {
         var register = Self.register("absent")
         for number in 0..<600 {

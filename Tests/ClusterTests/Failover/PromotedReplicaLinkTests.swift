@@ -225,7 +225,7 @@ struct PromotedReplicaLinkTests {
         for node in [node, host] { try await node.stop() }
     }
 
-    @Test("a restarted node waits for a hello that says whether its sessions were adopted")
+    @Test("a restarted node opens no links until a peer's hello says whether its sessions were adopted")
     func startupFailoverCheck() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
         let back = try await RunningNode.start("b", epoch: 7)
@@ -246,7 +246,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a restarted node also waits for unknown members that its peers are linked to")
+    @Test("a restarted node's failover check also waits for unknown members that its peers are linked to")
     func unknownMember() async throws {
         let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
         try await a.run { _, hub in hub.failover.replicaCount = { _ in 1 } }
@@ -275,7 +275,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "a peer that is unaware of the failover is refused, and for longer while the promoted replica runs",
+        "a primary that is unaware of its failover is refused a link, and for longer while its replica is promoted",
         arguments: [true, false]
     )
     func refusesUninformedPrimary(isPromoted: Bool) {

@@ -245,7 +245,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("input that cannot be a hello is recognized by its first bytes")
+    @Test("the link decoder recognizes from the first bytes that input cannot be a hello")
     func foreignProtocols() throws {
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)
         for byte in ByteBuffer(hexadecimal: "26 01 44 4e 4c 4b 01 01").readableBytesView {
@@ -261,7 +261,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("a report includes the clock and the state of replication")
+    @Test("a check report keeps its wall clock and replication state when it is encoded and decoded")
     func longerReport() throws {
         var report = GoldenFrames.report
         report.wallMilliseconds = 1_760_000_000_000
@@ -275,7 +275,10 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .checkReport(report))
     }
 
-    @Test("a hello carries the failover record of the acceptor's sessions", arguments: ["d", nil])
+    @Test(
+        "a link hello keeps the failover record of the acceptor's sessions when it is encoded and decoded",
+        arguments: ["d", nil]
+    )
     func failoverRecord(via: String?) throws {
         var hello = GoldenFrames.hello
         hello.via = via
@@ -292,7 +295,7 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .hello(hello))
     }
 
-    @Test("a hello carries the number of other members that the initiator is linked to")
+    @Test("a link hello keeps the initiator's count of linked members when it is encoded and decoded")
     func linkedCount() throws {
         var hello = GoldenFrames.hello
         hello.linkedCount = 258

@@ -8,7 +8,7 @@ import Testing
 struct ConnectionRelayTests {
     private let connection = AcceptedConnection(client: 1, epoch: 1)
 
-    @Test("a large cluster relays announcements before messages, after three heartbeats, or on a member change")
+    @Test("a large cluster relays connection announcements before messages, after three heartbeats or a member change")
     func occasions() {
         var cursor = ConnectionCursor(serial: 0)
         let steps: [(ConnectionCursor.Occasion, peers: Int, end: UInt64)] = [
@@ -52,7 +52,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "an announcement is never relayed to its source, and a peer's confirmation covers only direct ones",
+        "a connection announcement is never relayed to its source, and a confirmation covers only direct ones",
         arguments: [true, false]
     )
     func receipts(isDirect: Bool) {
@@ -77,7 +77,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "an announcement that replaces a recent local one is sent directly instead of being relayed",
+        "a connection announcement that replaces a recent local one is sent directly instead of being relayed",
         arguments: [1, 60]
     )
     func replacement(seconds: Int) {

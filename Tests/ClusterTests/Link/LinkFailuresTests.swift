@@ -68,7 +68,7 @@ struct LinkFailuresTests {
         try await node.stop()
     }
 
-    @Test("the initiator counts refusals and unreachable peers")
+    @Test("a link's initiator counts refusals and unreachable peers separately")
     func acceptors() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")

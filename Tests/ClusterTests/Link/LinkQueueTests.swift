@@ -119,7 +119,7 @@ struct LinkQueueTests {
         #expect(run.sender.finished == UInt64(run.sequencedProduced.count))
     }
 
-    @Test("above the high-water mark, the oldest QoS 0 is dropped and backpressure lasts until the queue drains")
+    @Test("above its high-water mark, a link queue drops the oldest QoS 0 and applies backpressure until it drains")
     func bounds() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 1_000_000, messagesMax: 100, batchBytes: 26))
         _ = try sender.onConnected(peerSequence: 0)
@@ -140,7 +140,7 @@ struct LinkQueueTests {
         #expect(!sender.isCongested)
     }
 
-    @Test("beyond the hard limit QoS 1 is dropped, newest first, and counted as lost")
+    @Test("beyond its hard limit, a link queue drops new QoS 1 messages and counts them as lost")
     func hardLimit() throws {
         var sender = LinkSender(stream: 1, limits: .init(messagesMax: 10))
         for number in 0..<15 { try sender.enqueue(TestRecord.batch([(UInt64(number), 1)]).records) }
@@ -152,7 +152,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 0 && sender.bytes == 0 && sender.counters.lost == 15)
     }
 
-    @Test("a record above the peer's size limit is dropped and counted, and its neighbours are kept")
+    @Test("a link drops and counts a record above the peer's size limit, and keeps the records around it")
     func oversized() throws {
         var sender = LinkSender(stream: 1, limits: .init(recordBytesMax: 100))
         var records = TestRecord.batch([(1, 1)]).records
@@ -163,7 +163,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 2)
     }
 
-    @Test("an acknowledgement or a hello response beyond the last record sent is an error")
+    @Test("a link's sender treats an acknowledgement or hello response beyond its last sent record as an error")
     func impossibleAcknowledgements() throws {
         var sender = LinkSender(stream: 1)
         try sender.enqueue(TestRecord.batch([(1, 1), (2, 1)]).records)
@@ -177,7 +177,7 @@ struct LinkQueueTests {
         #expect(throws: LinkError.self) { try sender.onConnected(peerSequence: 3) }
     }
 
-    @Test("a new stream keeps the queued records and numbers them from one")
+    @Test("a restarted link stream keeps the queued records and numbers them from one")
     func restart() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()
@@ -262,7 +262,7 @@ struct LinkQueueTests {
         #expect(receiver.highest == 5)
     }
 
-    @Test("a single message is flushed at once, and a burst after sixteen messages or a millisecond")
+    @Test("a link flushes a single message at once, and a burst after sixteen messages or a millisecond")
     func flushing() {
         var policy = FlushPolicy()
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000)

@@ -23,7 +23,7 @@ struct PeerClockTests {
         return clock
     }
 
-    @Test("the clock offset is the smallest one observed, because a peer's reading is delayed in transit")
+    @Test("a peer's clock offset is the smallest one observed, because its readings are delayed in transit")
     func least() {
         let ahead = LinkClocks(monotonic: Self.now.monotonic + Self.day, wall: Self.now.wall)
         #expect(Self.reported(ahead, lateBy: [4_000, 300, 2, 900]).shift == 2 - Int64(Self.day) - PeerClock.delayMax)
@@ -31,7 +31,7 @@ struct PeerClockTests {
         #expect(Self.reported(behind, lateBy: [700, 1]).shift == 15_001 - PeerClock.delayMax)
     }
 
-    @Test("a small offset, as between NTP-synchronized clocks, is ignored")
+    @Test("a small offset of a peer's clock, as between NTP-synchronized clocks, is ignored")
     func small() {
         let near = LinkClocks(monotonic: Self.now.monotonic + 200, wall: Self.now.wall)
         #expect(Self.reported(near, lateBy: [10]).shift == 0)

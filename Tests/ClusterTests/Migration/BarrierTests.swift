@@ -44,7 +44,7 @@ struct BarrierTests {
         return self.core.passBarriers()
     }
 
-    @Test("a barrier waits for migrations in progress, but not for later ones")
+    @Test("a will barrier waits for migrations in progress, but not for later ones")
     mutating func migration() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
@@ -55,7 +55,7 @@ struct BarrierTests {
         #expect(self.core.passBarriers().isEmpty)
     }
 
-    @Test("a barrier waits for the source to forward the promoted replica's backlog, and reports that")
+    @Test("a will barrier waits until a migration's source has forwarded the promoted replica's backlog")
     mutating func residual() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
@@ -70,7 +70,7 @@ struct BarrierTests {
         #expect(self.receive(residual, from: "a") == [.send(.barrierPassed(1, wasLaggingPeer: true), to: "x")])
     }
 
-    @Test("a barrier does not wait for the promoted replica's own sessions, which are waiting for it")
+    @Test("a will barrier does not wait for the promoted replica's own sessions, which are waiting for it")
     mutating func ownSessions() {
         _ = self.core.onLinkUp("x", now: self.now)
         _ = self.beginMigration(from: "x")
@@ -78,7 +78,7 @@ struct BarrierTests {
         #expect(self.receive(.barrier(1), from: "x") == [.send(.barrierPassed(1, wasLaggingPeer: false), to: "x")])
     }
 
-    @Test("a promoted replica that is gone gets no response to its barrier")
+    @Test("a promoted replica that is gone gets no response to its will barrier")
     mutating func absentPeer() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)

@@ -21,7 +21,7 @@ struct ClaimBatchTests {
         #expect(areBatches == [true, true, false])
     }
 
-    @Test("a claim is delayed only during a burst, and not by an unresponsive minority")
+    @Test("session claims are delayed for batching only during a burst, and not by an unresponsive minority")
     func burst() {
         var pacer = ClaimPacer<Int>()
         var held = [
@@ -37,7 +37,7 @@ struct ClaimBatchTests {
         #expect(due == [[], [1, 2], [3]])
     }
 
-    @Test("the delay and the size of a batch are bounded even if no peer responds")
+    @Test("the delay and the size of a batch of session claims are bounded even if no peer responds")
     func bounds() {
         var pacer = ClaimPacer<Int>()
         for number in 0..<512 { _ = pacer.holds(number, of: "\(number)", load: self.busy, now: self.at(0)) }
@@ -90,7 +90,7 @@ struct ClaimBatchTests {
         }
     }
 
-    @Test("a batched response has the same effect as single responses", arguments: [1, 20])
+    @Test("a batched response to session claims has the same effect as single responses", arguments: [1, 20])
     func responses(others: Int) {
         let now = self.at(0)
         let peers = ["b", "c", "d", "e", "f"]

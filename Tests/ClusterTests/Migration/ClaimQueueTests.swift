@@ -34,7 +34,7 @@ struct ClaimQueueTests {
         return started
     }
 
-    @Test("each finished claim starts the oldest waiting one, however long they take, until none is left")
+    @Test("each finished session claim starts the oldest queued one, however long they take, until none is left")
     func order() {
         var queue = self.queue()
         let started = (1...6).map { self.finish(UInt64($0), in: &queue, after: Int64(20 * $0)) }
@@ -58,7 +58,7 @@ struct ClaimQueueTests {
         #expect(self.finish(1, in: &queue) == [4])
     }
 
-    @Test("all waiting claims start when no session has arrived for a long time")
+    @Test("all queued session claims start when no session has arrived for a long time")
     func stall() {
         var queue = self.queue()
         #expect(self.finish(1, in: &queue, hasSession: false, after: 5) == [3])

@@ -74,7 +74,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("the destination stops waiting when the source or the lagging peer is gone, or after a timeout")
+    @Test("a migration stops waiting for a lagging peer's backlog if that peer or the source is gone, or on timeout")
     func givesUp() throws {
         var (core, key) = self.destination()
         for peer in ["a", "x"] {
@@ -99,7 +99,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("a newly started node that the source does not list as lagging is neither awaited nor excluded")
+    @Test("a migration neither awaits nor excludes a newly started node that the source does not list as lagging")
     func newPeer() {
         var (core, key) = self.destination(meeting: "y")
         _ = self.mark(&core, key)
@@ -107,7 +107,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("after a late marker, the session takes the peer's messages directly and expects no further backlog")
+    @Test("after a lagging peer's late marker, a migrated session takes its messages directly and awaits no backlog")
     func lateMarker() throws {
         var (core, key) = self.destination()
         _ = core.onMessage(self.residual(key), from: "a", now: self.now)

@@ -149,7 +149,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "the destination excludes a lagging peer, requests its marker, and holds it until the backlog arrives"
+        "a migration's destination requests a lagging peer's marker, and pauses that peer until its backlog arrives"
     )
     func claims() {
         var (core, number, actions) = self.destination()
@@ -173,7 +173,7 @@ struct LaggingPeerTests {
         #expect(core.laggingCount == 0 && core.nextDeadline == nil)
     }
 
-    @Test("a lagging peer's backlog may arrive before its marker")
+    @Test("a migration completes even if a lagging peer's backlog arrives before its marker")
     func residualFirst() {
         var (core, number, _) = self.destination()
         _ = core.onLinkUp("x", now: self.now)
@@ -187,7 +187,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("messages after a marker that reached only the destination also wait for the backlog")
+    @Test("a lagging peer's messages wait for its backlog even if its marker reached only the migration's destination")
     func earlyMarker() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -240,7 +240,7 @@ struct LaggingPeerTests {
         #expect(actions.last == .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"))
     }
 
-    @Test("a marker that reached only the source is requested again on a new link")
+    @Test("a lagging peer's marker that reached only the migration's source is requested again on a new link")
     func lostMarker() {
         var (core, number, _) = self.destination()
         _ = core.onMessage(self.residual(number), from: "a", now: self.now)
@@ -248,7 +248,7 @@ struct LaggingPeerTests {
         #expect(core.onLinkUp("x", now: self.now).contains(.send(markerRequest, to: "x")))
     }
 
-    @Test("a backlog that is not followed by a marker completes the migration by itself")
+    @Test("a lagging peer's backlog that is sent without a marker completes the migration by itself")
     func noMarker() {
         var (core, number, _) = self.destination()
         #expect(
@@ -258,7 +258,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("the destination stops excluding a lagging peer after its restart, a timeout or the source's loss")
+    @Test("a migrated session stops excluding a lagging peer after its restart, a timeout or the source's loss")
     func givesUp() throws {
         var (core, number, _) = self.destination()
         #expect(core.onKnown("x", epoch: 8, now: self.now) == [.acceptFrom(number, node: "x")])
@@ -291,7 +291,7 @@ struct LaggingPeerTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("the source keeps the routes, announces the peer's return, and forwards the backlog at its marker")
+    @Test("a migration's source keeps the routes for a lagging peer, and forwards its backlog when its marker arrives")
     func handsOff() {
         var (core, key, actions) = self.source()
         #expect(actions.contains(.send(.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer()), to: "b")))
@@ -310,7 +310,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "the source waits for a returning destination to name the lagging peers, unless it has restarted",
+        "a migration's source waits for a returning destination to name the lagging peers, unless it has restarted",
         arguments: [true, false]
     )
     func destinationIsBack(isSameProcess: Bool) {
@@ -328,7 +328,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "the source keeps waiting for a destination that may be waiting for its replica, unless it restarted",
+        "a migration's source keeps waiting for a destination that may await its replica, unless that has restarted",
         arguments: [true, false]
     )
     func waitsForReplicaNode(isSameProcess: Bool) throws {
@@ -344,7 +344,7 @@ struct LaggingPeerTests {
         #expect(core.onTime(try #require(core.nextDeadline)).contains(.takeBack(key)) == !isSameProcess)
     }
 
-    @Test("if a marker arrives while the session is being encoded, the messages before it are forwarded")
+    @Test("if a peer's marker arrives while a migrating session is being encoded, the messages before it are forwarded")
     func markerWhileCapturing() {
         var core = self.core("a", knowing: ["b", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -368,7 +368,7 @@ struct LaggingPeerTests {
         #expect(core.onMessage(taken, from: "b", now: self.now) == [.leave(key, keepsRoutes: false)])
     }
 
-    @Test("the source ends the backlog without a marker if the lagging peer is dead or it has no routes left")
+    @Test("a migration's source ends a backlog without a marker if the lagging peer is dead or no routes are left")
     func handsOffNothing() {
         var (core, key, _) = self.source()
         #expect(core.onLost("x", now: self.now) == [.takeResidual(key, node: self.x)])
@@ -386,7 +386,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("if the destination fails, the source requests the marker itself and redirects the backlog")
+    @Test("if a migration's destination fails, the source requests the lagging peer's marker and redirects its backlog")
     func destinationLost() throws {
         var (core, key, _) = self.source()
         #expect(core.onLost("b", now: self.now) == [])
@@ -496,7 +496,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a lagging peer is not paused if the source is gone, and only once if the source does not respond")
+    @Test("a migration does not pause a lagging peer if the source is gone, and only once if it is unresponsive")
     func waitsOnce() throws {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)

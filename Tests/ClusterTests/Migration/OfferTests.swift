@@ -87,7 +87,7 @@ struct OfferTests {
         #expect(!next.contains(.offersOver))
     }
 
-    @Test("fewer sessions are offered at a time while connecting clients claim theirs")
+    @Test("a node offers fewer sessions to its peers at a time while connecting clients claim theirs")
     func clientsFirst() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(200), to: ["b"], now: self.now)
@@ -101,7 +101,7 @@ struct OfferTests {
         #expect(core.offers?.open.count == 64)
     }
 
-    @Test("claims for clients that have no session here do not slow the offers down")
+    @Test("claims for clients without a session on this node do not slow its session offers down")
     func otherClients() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(100), to: ["b"], now: self.now)
@@ -178,7 +178,7 @@ struct OfferTests {
         #expect(core.nextDeadline == nil)
     }
 
-    @Test("the offers end in a bounded time if no peer is linked or none claims the sessions")
+    @Test("session offers end in a bounded time if no peer is linked or none claims the sessions")
     func stays() throws {
         var core = self.core(linked: ["b"])
         #expect(core.offer(self.sessions(2), to: ["c"], now: self.now) == [.offersOver])

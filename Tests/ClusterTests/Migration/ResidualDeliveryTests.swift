@@ -17,7 +17,7 @@ struct ResidualDeliveryTests {
         #expect(decoded == message)
     }
 
-    @Test("a backlog moves to the outbox if it is refused, its destination is lost, or a linked one does not respond")
+    @Test("a forwarded backlog moves to the outbox if its destination refuses it, is lost, or does not respond")
     func failure() {
         var delivery = ResidualDelivery(sentAt: self.now)
         func hasFailed(at seconds: Int64, _ state: ResidualDelivery.Destination = .linked) -> Bool {
@@ -48,7 +48,7 @@ struct ResidualDeliveryTests {
     }
 
     @Test(
-        "the destination acts on installed routes once, and only after all subscriptions have arrived",
+        "a migration's destination acts on installed routes once, and only after all subscriptions have arrived",
         arguments: [false, true]
     )
     func staleInstallation(isComplete: Bool) {

@@ -31,7 +31,7 @@ struct WillFlushTests {
         #expect(awaited.mustWait)
     }
 
-    @Test("a connections frame with a wrong count or reserved bits is rejected")
+    @Test("a link frame of connection announcements with a wrong count or reserved bits is rejected")
     func malformed() {
         let starts: [[UInt8]] = [[2, 0], [0, 0], [1, 0x10]]
         for start in starts {

@@ -51,7 +51,7 @@ struct ReplicaComparisonTests {
         instructions.compactMap { if case .read(let read) = $0 { read } else { nil } }
     }
 
-    @Test("the primary sends the keys of one page a second, and pauses after each pass through the tables")
+    @Test("a replica comparison sends the keys of one page a second, and pauses after each pass through the tables")
     func pace() throws {
         var sender = try Self.sender()
         #expect(Self.read(sender.onTime(Self.at(999))) == [])
@@ -111,7 +111,7 @@ struct ReplicaComparisonTests {
 
     // MARK: Transport
 
-    @Test("a comparison reaches the replica node unchanged, even in several parts")
+    @Test("a page of a replica comparison reaches the replica node unchanged, even in several parts")
     func receiver() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         let page = try Self.page([Self.receipt(8), Self.receipt(1, session: 2)], after: Self.receipt(7).key)
@@ -145,7 +145,7 @@ struct ReplicaComparisonTests {
         #expect(try receiver.onMessage(message) == .response(.none(.missingBatch)))
     }
 
-    @Test("a difference invalidates the replica, unless it concerns an earlier generation")
+    @Test("a difference in a replica comparison invalidates the replica, unless it concerns an earlier generation")
     func difference() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         var earlier = try Self.page([])
@@ -157,7 +157,7 @@ struct ReplicaComparisonTests {
         #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
     }
 
-    @Test("a comparison without a start key, or with anything but keys of its table, is rejected")
+    @Test("a replica comparison without a start key, or with anything but keys of its table, is rejected")
     func malformed() {
         let comparison = ReplicationMessage.Comparison(table: .receipts, isFirst: false, isLast: true)
         for changes in [[], [.put(Self.receipt(1))], [.delete(.session(1))]] as [[StorageChange]] {

@@ -22,7 +22,7 @@ struct ReplicaPlacementTests {
         return choice.chosen
     }
 
-    @Test("each node chooses its successors in a fixed cycle, whatever the order of the member list")
+    @Test("a primary places replicas on its successors in a fixed cycle, whatever the order of the member list")
     func circle() {
         let circle = ["a"] + Self.ranking("a")
         #expect(Set(circle) == Set(Self.names))
@@ -45,7 +45,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("members in another zone are preferred")
+    @Test("a primary prefers replica nodes in another zone")
     func zones() {
         let ranking = Self.ranking("a")
         var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 2)
@@ -57,7 +57,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a member that cannot hold a replica is not chosen",
+        "a member that cannot hold a replica is not chosen as a replica node",
         arguments: [
             Member(name: "b", isLinked: false),
             Member(name: "b", hasReplicas: false),
@@ -108,7 +108,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a member that refuses is asked again soon, and less often if long transfers are wasted",
+        "a member that refuses a replica is asked again soon, and less often if long transfers are wasted",
         arguments: [
             (false, 5_000, [2, 2, 2]), (true, 5_000, [1, 2, 4, 8, 16, 30, 30]), (true, 500, [1, 2, 4, 5, 5]),
             (true, 10, [1, 2, 2]),
@@ -129,7 +129,7 @@ struct ReplicaPlacementTests {
         }
     }
 
-    @Test("an unresponsive member is ranked last, and one that refuses is skipped for a while")
+    @Test("replica placement ranks an unresponsive member last, and skips one that refuses for a while")
     func failed() {
         var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
@@ -148,7 +148,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["c"])
     }
 
-    @Test("a member that refuses and then leaves is chosen again when it returns")
+    @Test("a member that refuses a replica and then leaves is chosen again when it returns")
     func restarted() {
         var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
@@ -160,7 +160,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("another zone is used as soon as its node is back, and is reported as unused until then")
+    @Test("replica placement uses another zone as soon as its node is back, and reports it as unused until then")
     func zoneReturns() {
         let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
         var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 1)

@@ -109,7 +109,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onApplied(Self.batch(7, 1)) == nil)
     }
 
-    @Test("a batch in several frames is applied only when all of them have arrived")
+    @Test("a replica node applies a batch in several frames only when all of them have arrived")
     func parts() throws {
         var receiver = Self.following
         var changes = Self.message(6).changes

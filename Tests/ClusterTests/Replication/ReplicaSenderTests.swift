@@ -107,7 +107,7 @@ struct ReplicaSenderTests {
         #expect(cursor.next == StorageRead(table: .sessions, after: nil, limit: 100))
     }
 
-    @Test("pages grow with the bytes written between them, so that the fill catches up")
+    @Test("the pages of a replica fill grow with the bytes written between them, so that the fill catches up")
     func fastWriting() {
         let record = Array(repeating: 0 as UInt8, count: 1 << 10)
         var cursor = ReplicaCursor(limitMax: 1_000)
@@ -182,7 +182,7 @@ struct ReplicaSenderTests {
         #expect(sender.onTime(Self.at(10_000)) == [.givenUp(.unresponsive)])
     }
 
-    @Test("storage writes must wait while 8 MiB are unconfirmed")
+    @Test("a primary makes storage writes wait while its replica has 8 MiB unconfirmed")
     func full() throws {
         var sender = try Self.inSync()
         let changes = ByteBuffer(repeating: 0, count: 5 << 20)

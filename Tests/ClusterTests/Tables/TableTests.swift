@@ -35,7 +35,7 @@ struct TableTests {
         #expect(one.digest == other.digest)
     }
 
-    @Test("the change log is bounded by count and by bytes, and a peer that is further behind gets a snapshot")
+    @Test("a subscription table's log is bounded by count and bytes, and a peer further behind gets a snapshot")
     func log() {
         for (filterBytes, retained) in [(10, 100), (1_000, 20)] {
             var origin = OwnTable(logMax: 100, logBytesMax: 20_000)
@@ -61,7 +61,10 @@ struct TableTests {
         }
     }
 
-    @Test("a small table keeps a short log, and a large one a log of its own length", arguments: [10, 5_000])
+    @Test(
+        "a small subscription table keeps a log of 1024 changes, and a large one a log of its own length",
+        arguments: [10, 5_000]
+    )
     func logLength(size: Int) {
         var origin = OwnTable()
         origin.apply((0..<size).map { TableChange(filter: Array("f/\($0)".utf8), interest: 1) })
@@ -150,7 +153,10 @@ struct TableTests {
         }
     }
 
-    @Test("replica and routes equal the table after any deltas, losses, snapshots and reconnects", arguments: 1...40)
+    @Test(
+        "a peer's replica and routes equal a subscription table after any deltas, losses, snapshots and reconnects",
+        arguments: 1...40
+    )
     func convergence(seed: Int) throws {
         var run = Run(generator: SplitMix64(seed: UInt64(seed)))
         for _ in 0..<500 {
@@ -171,7 +177,7 @@ struct TableTests {
         #expect(run.routes == Dictionary(uniqueKeysWithValues: expected))
     }
 
-    @Test("a delta that leaves a gap requests one snapshot, and a repeated delta changes nothing")
+    @Test("a gap in a subscription table's deltas causes one snapshot request, and a repeated delta changes nothing")
     func gap() throws {
         var table = PeerTable()
         #expect(try table.onDelta(firstSequence: 1, [self.change("a", 1)]) == .changed([self.change("a", 1)]))
@@ -199,7 +205,7 @@ struct TableTests {
         #expect(throws: LinkError.self) { try table.onSnapshotEntries([self.change("z", 1)]) }
     }
 
-    @Test("retained messages are requested at the first difference, then only for lasting ones, with backoff")
+    @Test("a node requests a peer's retained messages at the first digest difference, then only for lasting ones")
     func retainedGracePeriod() {
         var sync = RetainedSync()
         var requested = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]

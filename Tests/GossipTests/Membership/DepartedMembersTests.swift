@@ -57,7 +57,7 @@ struct DepartedMembersTests {
         #expect(departedMembers.nextRound == .distantFuture)
     }
 
-    @Test("each round probes a few of many departed members, always including the latest")
+    @Test("each round of rejoin probes covers a few of many departed members, always including the latest")
     func many() {
         var departedMembers = Self.departedMembers(1_000)
         #expect(departedMembers.all.count == DepartedMembers.countMax && departedMembers.all.last?.name == "n999")

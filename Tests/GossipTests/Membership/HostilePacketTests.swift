@@ -53,7 +53,7 @@ struct HostilePacketTests {
 
     // MARK: Amplification
 
-    @Test("the response to a ping is never larger than the ping")
+    @Test("the response to a gossip ping is never larger than the ping")
     func smallerResponse() {
         for name in ["", "m", "me"] {
             for sequence in [0, 1, 200, 70_000, UInt32.max] {
@@ -69,7 +69,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("only one of many requests in a packet gets a response, even if the packet is compressed")
+    @Test("only one of many requests in a gossip packet gets a response, even if the packet is compressed")
     func manyRequests() {
         let requests = [[UInt8]](repeating: Self.ping(), count: 127)
         for compresses in [false, true] {
@@ -142,7 +142,7 @@ struct HostilePacketTests {
         #expect(responded > FuzzTests.inputs / TestEnvironment.scaled(200, full: 100))
     }
 
-    @Test("unsolicited acks and nacks are counted and ignored")
+    @Test("unsolicited gossip acks and nacks are counted and ignored")
     func unsolicited() {
         var core = Self.core()
         for message in [GossipMessage.ack(sequence: 5, payload: [1, 2]), .nack(sequence: 5)] {
@@ -151,7 +151,7 @@ struct HostilePacketTests {
         #expect(core.statistics.unsolicited == 2)
     }
 
-    @Test("malformed and oversized packets are counted separately and get no response")
+    @Test("malformed and oversized gossip packets are counted separately and get no response")
     func kinds() {
         var core = Self.core()
         var nested = Self.ping()

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Round trips")
 struct RoundTripTests {
-    @Test("the first sample sets the round-trip time, and each later one moves it by an eighth of the difference")
+    @Test("the first sample sets a member's round-trip time, and each later one moves it an eighth of the way")
     func smoothed() throws {
         let address = try #require(NodeAddress(literal: "10.0.0.1", port: 1))
         var peer = Peer(Alive(node: "n2"), address, .own, now: .uptimeNanoseconds(1))

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Gossip statistics")
 struct StatisticsTests {
-    @Test("every counter is reported once, with its own value and a hyphenated name")
+    @Test("every gossip counter is reported once, with its own value and a hyphenated name")
     func names() {
         var statistics = GossipStatistics()
         // The struct holds only integers. Give each a different value.

@@ -150,7 +150,7 @@ struct RefutedSuspicionTests {
 struct BroadcastQueueTests {
     private func bytes(_ count: Int, _ value: UInt8) -> [UInt8] { [UInt8](repeating: value, count: count) }
 
-    @Test("a newer broadcast about a member replaces the older")
+    @Test("a newer gossip broadcast about a member replaces the queued one")
     func replace() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("a"), self.bytes(10, 1))
@@ -159,7 +159,7 @@ struct BroadcastQueueTests {
         #expect(taken == [self.bytes(10, 2)])
     }
 
-    @Test("a broadcast in a long queue is replaced, however often it has been sent")
+    @Test("a newer gossip broadcast replaces the older one in a long queue, however often that has been sent")
     func replaceOneOfMany() {
         var queue = BroadcastQueue()
         for index in 0..<60 {
@@ -173,7 +173,7 @@ struct BroadcastQueueTests {
         #expect(queue.isEmpty && !queue.contains(.member("m7")))
     }
 
-    @Test("after random operations, the queue's order matches that of a sorted list")
+    @Test("after random operations, the gossip broadcast queue has the same order as a sorted list")
     func model() {
         struct Entry {
             let name: Int

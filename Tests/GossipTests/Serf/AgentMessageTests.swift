@@ -214,7 +214,10 @@ struct AgentConflictTests {
         #expect(node.conflicts.count == 2)
     }
 
-    @Test("without a key, a non-member gets at most two responses a second", arguments: [false, true])
+    @Test(
+        "without a cluster key, a non-member gets at most two responses a second to its conflict queries",
+        arguments: [false, true]
+    )
     func outsiders(hasKeys: Bool) throws {
         var node = Neighbour(hasKeys: hasKeys)
         var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantQuery))

@@ -84,7 +84,7 @@ struct QueryTests {
 
     // MARK: Forwarding
 
-    @Test("an unknown query is forwarded once, and gets neither a response nor an unrequested acknowledgement")
+    @Test("an unknown Serf query is forwarded once, and gets neither a response nor an unrequested acknowledgement")
     func unknown() {
         var core = Self.core()
         let query = Self.query("uptime")
@@ -96,7 +96,7 @@ struct QueryTests {
         #expect(core.statistics.malformed == 0 && core.statistics.ignored == 0)
     }
 
-    @Test("a query's flags can suppress forwarding and request an acknowledgement")
+    @Test("a Serf query's flags can suppress forwarding and request an acknowledgement")
     func flags() throws {
         var core = Self.core()
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
@@ -107,7 +107,7 @@ struct QueryTests {
         #expect((response.time, response.id, response.from) == (3, 7, "me"))
     }
 
-    @Test("without a key only members get responses, so that responses cannot be reflected to others")
+    @Test("without a cluster key, only members get query responses, so that they cannot be reflected to others")
     func reflection() {
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
         var open = Self.core()
@@ -168,7 +168,7 @@ struct QueryTests {
         #expect(core.statistics.ignored == 36)
     }
 
-    @Test("without a key, at most eight queries a second are acknowledged", arguments: [false, true])
+    @Test("without a cluster key, at most eight Serf queries a second are acknowledged", arguments: [false, true])
     func responses(hasKeys: Bool) {
         var core = Self.core(hasKeys: hasKeys)
         let packet = { (ids: Range<UInt32>) in
@@ -215,7 +215,7 @@ struct QueryTests {
 
     // MARK: Responding
 
-    @Test("a key query is passed to the shell, and its outcome is sent back only before the deadline")
+    @Test("a Serf key query is passed to the shell, and its outcome is sent back only before the deadline")
     func keys() throws {
         var core = Self.core(hasKeys: true)
         let operation = KeyOperation.add(CapturedKeys.new)
@@ -328,7 +328,7 @@ struct QueryTests {
         }
     }
 
-    @Test("a query is repeated to make up for lost packets", arguments: [1, 2, 3, 4, 5, 6, 7, 8])
+    @Test("every member responds to a Serf query despite 30% packet loss", arguments: [1, 2, 3, 4, 5, 6, 7, 8])
     func loss(seed: UInt64) throws {
         let simulation = Simulation(seed: seed)
         #expect(simulation.startCluster(8))
@@ -337,7 +337,7 @@ struct QueryTests {
         #expect(outcome.unresponsive == [])
     }
 
-    @Test("an unresponsive member is reported, and one that is already dead is not waited for")
+    @Test("a Serf query reports an unresponsive member, and does not wait for one that is already dead")
     func unresponsiveMember() throws {
         let simulation = Simulation(seed: 3)
         #expect(simulation.startCluster(4))
@@ -378,7 +378,7 @@ struct QueryTests {
         #expect(late.core.serf.queries.clock == 5_000)
     }
 
-    @Test("responses from non-members or to other queries are ignored, and so are acknowledgements")
+    @Test("a running Serf query ignores acknowledgements, and responses from non-members or to other queries")
     func outsiders() throws {
         var core = Self.core(hasKeys: true)
         let now = core.now

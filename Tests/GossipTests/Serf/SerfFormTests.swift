@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Serf's message formats")
 struct SerfFormTests {
-    @Test("intents are written as agents write them")
+    @Test("join and leave intents are encoded as Serf agents encode them")
     func intents() {
         let leave = SerfIntent(kind: .leave, node: "s2", time: 2)
         #expect(leave.encoded().hex == "0083a54c54696d6502a44e6f6465a27332a55072756e65c2")
@@ -24,7 +24,7 @@ struct SerfFormTests {
         }
     }
 
-    @Test("the clocks in an agent's user state are decoded, and ours survive a round trip")
+    @Test("the clocks in a Serf agent's user state are decoded, and this node's survive a round trip")
     func clock() throws {
         let packet = try #require(GoldenPacket.streams.first { $0.id == "tcp-pushpull-3nodes" })
         var decoder = StreamDecoder()
@@ -41,7 +41,7 @@ struct SerfFormTests {
     }
 
     @Test(
-        "node metadata is decoded as agents decode it",
+        "node metadata is decoded into the same tags as a Serf agent would read",
         arguments: [
             ("", [:]), ("ff80", [:]), ("ff81a4726f6c65a3757064", ["role": "upd"]),
             ("0102036d", ["role": "\u{1}\u{2}\u{3}m"]),

@@ -52,7 +52,7 @@ enum CapturedKeys {
 @Suite("Serf's queries")
 struct SerfQueryTests {
     @Test(
-        "captured queries decode and encode to the same bytes",
+        "captured Serf key queries decode and encode to the same bytes",
         arguments: [CapturedKeys.installQuery, CapturedKeys.useQuery, CapturedKeys.removeQuery]
     )
     func queries(hex: String) throws {
@@ -99,7 +99,7 @@ struct SerfQueryTests {
         }
     }
 
-    @Test("captured responses decode and encode to the same bytes")
+    @Test("captured responses to Serf key queries decode and encode to the same bytes")
     func responses() throws {
         let list = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.listResponse))
         #expect(list.from == "s2")
@@ -166,7 +166,7 @@ struct SerfFilterTests {
         SerfFilter.admit(filters, name: "n1", tags: Self.tags)
     }
 
-    @Test("a query without a filter matches every node, and one with names matches only those nodes")
+    @Test("a Serf query without a filter matches every node, and one with names matches only those nodes")
     func names() {
         #expect(Self.admits())
         #expect(Self.admits(Self.names(["n0", "n1"])))
@@ -176,7 +176,7 @@ struct SerfFilterTests {
     }
 
     @Test(
-        "a tag filter matches literal text, anchored or not",
+        "a Serf query's tag filter matches literal text, anchored or not, but no other regular expression",
         arguments: [
             ("role", "dunlin", true), ("role", "unl", true), ("role", "^dun", true), ("role", "^unl", false),
             ("role", "lin$", true), ("role", "dun$", false), ("zone", "^plant-7$", true), ("zone", "^plant$", false),

@@ -68,7 +68,7 @@ struct StreamTests {
         #expect(self.taken == (isInTime ? 1 : 0), "nothing of it comes after that")
     }
 
-    @Test("a lost request is retransmitted until the acceptor gives up", arguments: [2_000, 4_000])
+    @Test("a simulated stream retransmits a lost request until the acceptor gives up", arguments: [2_000, 4_000])
     func lostMessage(healed: Int64) {
         self.run(to: 15)
         self.partition()
@@ -84,7 +84,7 @@ struct StreamTests {
     }
 
     @Test(
-        "a lost response is retransmitted, and is ignored once the initiator has given up",
+        "a simulated stream retransmits a lost response, which is ignored once the initiator has given up",
         arguments: [2_000, 4_000]
     )
     func lostResponse(healed: Int64) {

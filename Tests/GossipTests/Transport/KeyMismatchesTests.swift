@@ -22,7 +22,7 @@ struct KeyMismatchesTests {
         #expect(!mismatches.isRejected(hasJoined: true, now: self.start + TimeAmount.minutes(2)))
     }
 
-    @Test("a key mismatch with a seed that started later rejects this node, unless the seed also tries to join it")
+    @Test("a node counts as rejected after a key mismatch with a late seed, unless that seed also tries to join it")
     func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)

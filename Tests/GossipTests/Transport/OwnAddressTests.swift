@@ -77,7 +77,7 @@ struct OwnAddressTests {
     ]
 
     @Test(
-        "without a setting, the address is chosen from the bind address, the routes and the interfaces",
+        "by default, the advertised address is chosen from the bind address, the routes and the interfaces",
         arguments: rows
     )
     func choose(row: Row) {
@@ -91,7 +91,7 @@ struct OwnAddressTests {
         #expect(own.warning == row.warning)
     }
 
-    @Test("a configured address is flagged if it has the wrong family, or is public without a key")
+    @Test("an advertised address gets a warning if it has the wrong family, or is public without a cluster key")
     func evaluate() {
         func warning(_ address: String, bind: String) -> OwnAddress.Warning? {
             OwnAddress.evaluate(Self.address(address), bind: Self.address(bind), isEncrypted: false).warning
@@ -103,7 +103,7 @@ struct OwnAddressTests {
         #expect(warning("203.0.113.5", bind: "10.0.0.1") == .publicWithoutKey)
     }
 
-    @Test("only a seed's addresses that the socket can reach are used, and having none is an error")
+    @Test("a seed's addresses are used only if the gossip socket can reach their family, and none is an error")
     func usable() {
         let mixed = ["10.0.0.1", "fd00::1", "10.0.0.2"].map(Self.address)
         #expect(Self.address("0.0.0.0").usable(of: .success(mixed)) == .success([mixed[0], mixed[2]]))
@@ -124,7 +124,7 @@ struct OwnAddressTests {
         }
     }
 
-    @Test("a seed that resolves to loopback determines the address only if it explicitly names loopback")
+    @Test("a seed that resolves to loopback determines the advertised address only if it explicitly names loopback")
     func ownName() {
         let isTaken = { (host: String, address: String) in
             OwnAddress.isRoute(Self.address(address), of: host, bind: Self.address("0.0.0.0"))

@@ -139,7 +139,7 @@ struct SecureClusterTests {
         for node in nodes + [late] { await node.node.shutdown() }
     }
 
-    @Test("setting keys fails on a node that started without keys or has shut down")
+    @Test("setting gossip keys fails on a node that started without keys or has shut down")
     func noKeys() async throws {
         let plain = try await TestNode.start("p", bind: "127.0.2.41")
         #expect(throws: GossipError.startedWithoutKeys) { try plain.node.setKeyRing(Self.ring(1)) }

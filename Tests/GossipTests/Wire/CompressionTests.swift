@@ -38,7 +38,7 @@ struct CompressionTests {
         if letters <= 4, count >= 300 { #expect(compressed.count < count) }
     }
 
-    @Test("a packet is compressed only where that makes it smaller, and read with and without a CRC")
+    @Test("a gossip packet is compressed only if that makes it smaller, and decodes with and without a CRC")
     func packets() throws {
         let long = GossipMessage.alive(
             Alive(

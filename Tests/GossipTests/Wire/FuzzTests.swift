@@ -17,7 +17,7 @@ struct FuzzTests {
     }
 
     @Test(
-        "a truncated capture is rejected, incomplete or partly decoded, and is never read past its end",
+        "a truncated gossip packet is rejected, incomplete or partly decoded, and is never read past its end",
         arguments: GoldenPacket.plain
     )
     func truncation(packet: GoldenPacket) {
@@ -50,7 +50,7 @@ struct FuzzTests {
         }
     }
 
-    @Test("random mutations of captures crash neither the decoders nor the core")
+    @Test("random mutations of captured gossip packets crash neither the decoders nor the gossip core")
     func random() {
         var generator = SeededGenerator(seed: 20_261_123)
         var core = GossipCore(

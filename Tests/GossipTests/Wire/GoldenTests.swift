@@ -34,7 +34,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "encoding a decoded datagram reproduces the capture",
+        "decoding and encoding a captured gossip datagram reproduces its bytes",
         arguments: GoldenPacket.datagrams.filter { !$0.isCompressed }
     )
     func encodeDatagram(packet: GoldenPacket) throws {
@@ -44,7 +44,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "encoding a push/pull, ping, ack or error for a stream reproduces the capture",
+        "decoding and encoding a captured push/pull, ping, ack or error stream reproduces its bytes",
         arguments: GoldenPacket.streams.filter { $0.bytes[0] != 8 }
     )
     func encodeStream(packet: GoldenPacket) throws {
@@ -86,7 +86,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "encrypting and labelling a capture's content reproduces its bytes",
+        "encrypting and labelling the content of a captured gossip packet reproduces the captured bytes",
         arguments: (GoldenPacket.sealedDatagrams + GoldenPacket.sealedStreams).filter { !$0.id.hasPrefix("enc0") }
     )
     func seal(packet: GoldenPacket) throws {

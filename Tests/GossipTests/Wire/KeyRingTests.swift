@@ -38,7 +38,7 @@ struct KeyRingTests {
         #expect(ring.keys.count == KeyRing.countMax)
     }
 
-    @Test("the primary key encrypts, and every key decrypts")
+    @Test("a key ring encrypts with its primary key, and decrypts with any of its keys")
     func sealing() throws {
         let (old, new, other) = (try Self.key(1), try Self.key(2, count: 16), try Self.key(3))
         var both = KeyRing(new)

@@ -23,7 +23,7 @@ struct SealingTests {
     }
 
     @Test(
-        "a packet is read only with the same label and key, and the error names the mismatch",
+        "a gossip packet is read only with the same label and key, and the error names the mismatch",
         arguments: Self.kinds.indices
     )
     func foreign(index: Int) throws {
@@ -85,7 +85,7 @@ struct SealingTests {
     }
 
     @Test(
-        "unpadded content that is marked as padded is refused unless it ends in valid padding",
+        "encrypted gossip content that is marked as padded is refused unless it ends in valid padding",
         arguments: [0, 1, 15, 16, 17]
     )
     func padding(count: Int) {
@@ -173,7 +173,7 @@ struct SealingTests {
         #expect(throws: WireError.self) { _ = try decoder.receive(half + ping[8...]) }
     }
 
-    @Test("a frame length above the stream limit is refused before the body arrives")
+    @Test("an encrypted gossip stream whose length exceeds the limit is refused before its body arrives")
     func claim() {
         var decoder = StreamDecoder(sealing: Sealing(ring: Self.ring))
         #expect(throws: WireError.limitExceeded(.streamBytes)) {
@@ -181,7 +181,7 @@ struct SealingTests {
         }
     }
 
-    @Test("mutated captures cause no crash and are never accepted as authentic")
+    @Test("mutated encrypted gossip packets cause no crash and are never accepted as authentic")
     func fuzz() {
         var generator = SeededGenerator(seed: 20_261_125)
         let captures = GoldenPacket.wrapped.filter { $0.sealing.ring != nil }

@@ -35,7 +35,7 @@ struct PEMFileTests {
     }
 
     @Test(
-        "a truncated or corrupt block is reported with its line, and the other blocks are still read",
+        "a truncated or corrupt PEM block is reported with its line, and the other blocks are still read",
         arguments: [
             "-----BEGIN A-----\nAAEC\n", "-----BEGIN A-----\nAAEC\n-----END B-----\n",
             "-----BEGIN A-----\nA*EC\n-----END A-----\n",
@@ -77,7 +77,7 @@ struct PEMFileTests {
         return block("EC PARAMETERS", curve) + block("EC PRIVATE KEY", key)
     }
 
-    @Test("the key's certificate is put first and its issuer after it, whatever their order in the file")
+    @Test("a TLS chain starts with the private key's certificate and its issuer, whatever their order in the file")
     func chain() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -93,7 +93,7 @@ struct PEMFileTests {
         }
     }
 
-    @Test("a key is found among others, in OpenSSL's own form, and in the file of its certificate")
+    @Test("a TLS private key is found among other keys, in OpenSSL's own form, and in its certificate's file")
     func keys() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")

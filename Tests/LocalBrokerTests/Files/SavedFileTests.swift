@@ -133,7 +133,7 @@ struct SavedFileTests {
     }
 
     @Test(
-        "an invalid key set is reported with the cause",
+        "an invalid JWT key set is reported with the cause",
         arguments: [
             ("{\"error\": \"not found\"}", "'keys' is missing"),
             ("{\"keys\": [{\"kty\": \"EC\"", "the JSON is invalid"),

@@ -178,7 +178,10 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a backup never replays older records over rows applied on a full disk", arguments: [false, true])
+    @Test(
+        "a backup never replays older change log records over rows that were applied on a full disk",
+        arguments: [false, true]
+    )
     func backupOnFullDisk(isLogRemoved: Bool) async throws {
         try await LoggingDirectory.with { node in
             try await node.put("deleted")

@@ -195,7 +195,7 @@ struct CommitWindowTests {
         #expect(outcome.commits < 32 * rate / 15)
     }
 
-    @Test("only waiting publishers on this node are announced to peers, once per report")
+    @Test("peers are told of publishers that wait for acknowledgements only if they are local, and once per report")
     func announcements() {
         let reports = WaitingPublishers()
         var announced = NIODeadline.distantPast

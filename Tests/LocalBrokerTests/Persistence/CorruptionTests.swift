@@ -135,7 +135,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("a scrub detects a row altered while the database is open, and nothing in an intact one")
+    @Test("a database scrub detects a row that was altered after opening, and finds nothing in an intact database")
     func scrub() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await self.open(directory)
@@ -149,7 +149,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("the pause between scrubs grows to a day, and does so faster for a large database")
+    @Test("the pause between database scrubs grows to a day, and does so faster for a large database")
     func schedule() {
         for (duration, pauses) in [
             (0, [30, 120, 480, 1_920, 7_680, 30_720, 86_400, 86_400]), (600, [30, 30_000, 86_400]),
@@ -175,7 +175,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("the migration from format 3 adds checksums to all rows but those of queues")
+    @Test("the database migration from format 3 adds checksums to all rows except messages and deliveries")
     func migration() async throws {
         try await TemporaryDirectory.with { directory in
             let format3 = "DROP TABLE change_log; \(ChangeLogTable.definition); PRAGMA user_version = 3"

@@ -54,7 +54,7 @@ struct DeferralPolicyTests {
         #expect(isFast == [true, true, false, false, true])
     }
 
-    @Test("a subscriber that stops acknowledging becomes slow")
+    @Test("a subscriber that stops acknowledging gets a round-trip estimate too high for deferred writes")
     func silent() {
         var estimate = RoundTripEstimate()
         estimate.beginSample(of: 1, now: self.start)

@@ -176,7 +176,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("a failed read that is no longer wanted does not keep waking the writer")
+    @Test("a failed page read that no replica wants any more does not keep waking the storage writer")
     func abandonedRead() async throws {
         try await ManualWriter.run { bench async throws in
             let replication = PageRequester()

@@ -30,7 +30,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a tail summary lists a session's deliveries after a message, and the last one that was received")
+    @Test("the summary of a stored queue lists the deliveries after a given message, and the last one received")
     func tail() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -241,7 +241,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("an unfinished draft of a replacement is discarded, and the repair starts again")
+    @Test("an unfinished draft from a database repair is discarded, and the repair starts again")
     func begun() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)

@@ -110,7 +110,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("a peer is acknowledged without a write when the subscriber has its message")
+    @Test("a peer's message is acknowledged without a storage write once the subscriber has acknowledged it")
     func acknowledged() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")
@@ -132,7 +132,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("a slow subscriber does not end deferral for others, and the link waits for its message")
+    @Test("writes stay deferred for fast subscribers while a peer's acknowledgement waits for a slow one's message")
     func mixed() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "fast"] { driver.receive(for: name) }

@@ -37,7 +37,7 @@ struct StorageBacklogTests {
         #expect(backlog.isEmpty)
     }
 
-    @Test("messages that are delivered or discarded while they wait are never written")
+    @Test("messages that are delivered or discarded while they wait for disk space are never written")
     func cancellation() {
         var backlog = StorageBacklog()
         let retained = Stored.Retained(topic: [1], record: [1], stamp: 1)
@@ -51,7 +51,7 @@ struct StorageBacklogTests {
         #expect(backlog.isEmpty)
     }
 
-    @Test("a transaction is split only on request, and its receipt and ticket wait for the last part")
+    @Test("a transaction that waits for disk space is split only on request, and is confirmed with its last part")
     func splitting() {
         var backlog = StorageBacklog()
         let receipt = JournalEntry.put(.receipt(Stored.Receipt(session: 2, packetID: 1)))

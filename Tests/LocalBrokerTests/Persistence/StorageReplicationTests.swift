@@ -259,7 +259,10 @@ struct StorageReplicationTests {
         await task.value
     }
 
-    @Test("pages and batches together produce a complete replica despite concurrent changes", arguments: 1...8)
+    @Test(
+        "a replica that is filled from pages and batches equals the storage despite concurrent changes",
+        arguments: 1...8
+    )
     func filling(seed: UInt64) async throws {
         let replication = TestReplication(pageOf: 15)
         try await WriterBench.run { bench async throws in

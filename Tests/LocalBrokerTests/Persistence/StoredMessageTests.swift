@@ -338,7 +338,10 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a message that cannot be stored is refused, and later ones are not", arguments: [1, 3])
+    @Test(
+        "a message that cannot be stored is refused with 0x97, and later ones are accepted once storage recovers",
+        arguments: [1, 3]
+    )
     func refused(shards: Int) async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: shards)) { broker async throws in

@@ -60,7 +60,7 @@ struct SubmissionQueueTests {
         return .enqueue(delivery, record: [])
     }
 
-    @Test("if two shards delete each other's unwritten deliveries, both are added first")
+    @Test("if two shards delete each other's unwritten deliveries, storage gets both additions before the deletions")
     func crossedDeletions() {
         var queue = SubmissionQueue(shards: 2)
         let there = StorageGroup(number: 1, parts: 2, source: 0)
@@ -79,7 +79,7 @@ struct SubmissionQueueTests {
         #expect(changes == ["add 1", "add 2", "delete 1", "delete 2"])
     }
 
-    @Test("if two shards exchange sessions, a delivery is added before it is deleted", arguments: [0, 1])
+    @Test("if two shards exchange sessions, storage gets a delivery's addition before its deletion", arguments: [0, 1])
     func exchangedSessions(source: Int) {
         var queue = SubmissionQueue(shards: 2)
         let there = StorageGroup(number: 1, parts: 2, source: 0)

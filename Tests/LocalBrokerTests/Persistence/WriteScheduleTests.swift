@@ -25,7 +25,7 @@ struct WriteScheduleTests {
         #expect(schedule.nextCheck(now: self.time(3)) == nil)
     }
 
-    @Test("background changes have the longest deadline, and any other write includes them")
+    @Test("background storage changes have the longest write deadline, and any earlier write includes them")
     func backgroundChanges() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.background), now: self.time(1)) == self.time(901))

@@ -208,7 +208,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "a backlog may be overtaken only if its session migrates during the partition",
+        "the checker lets messages overtake a backlog only if its session migrates during the network partition",
         arguments: ["migrated", "stayed", "migrated later", "other partition"]
     )
     func forwardedBacklog(variant: String) throws {

@@ -14,7 +14,7 @@ struct OffloadPolicyTests {
         }
     }
 
-    @Test("small writes are never compressed on another loop, and do not mark a connection as busy")
+    @Test("small link writes are never compressed on another loop, and do not mark the connection as busy")
     func smallWrites() {
         let small = self.limits.segmentBytesMin - 1
         #expect(!self.segments(Array(repeating: (small, 0), count: 1_000) + [(small + 1, 0)]).contains(true))

@@ -90,7 +90,10 @@ struct OffloadedLinkTests {
         try await pair.stop()
     }
 
-    @Test("a link whose window has filled behind a stalled worker continues", arguments: ["a", "b"])
+    @Test(
+        "a link still delivers all messages after its job window has filled behind a stalled worker",
+        arguments: ["a", "b"]
+    )
     func stalledWorker(name: String) async throws {
         let pair = try await Pair(stalled: name, timeout: .milliseconds(20))
         var records = ByteBuffer()

@@ -68,7 +68,7 @@ struct OrderedJobsTests {
         }
     }
 
-    @Test("when offloading stops, the results of all pending jobs are available at once and in order")
+    @Test("when a link stops offloading, the results of all pending jobs are available at once and in order")
     func ending() throws {
         try ManualWorkers.with { manual in
             let jobs = OrderedJobs<Int>(workers: manual.workers) { Issue.record("unexpected wake-up") }

@@ -70,7 +70,10 @@ struct ParallelCompressionTests {
         }
     }
 
-    @Test("bytes survive any mix of segments and streams, any split and any order of completion", arguments: Self.seeds)
+    @Test(
+        "parallel compression round-trips any mix of segments and streams, however split and in any job order",
+        arguments: Self.seeds
+    )
     func roundTrip(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let small = [0, 1, 30, 200, 999, 1_000, 5_000]

@@ -61,7 +61,7 @@ struct ParallelMatcherTests {
         }
     }
 
-    @Test("a buffer that grew for a large message is not copied for each waiting group")
+    @Test("parallel matching does not keep a decoder buffer that has grown for a large message")
     func largeBuffer() async throws {
         try await self.run { workers in
             let created = ParallelMatcher(workers: workers, expiryShift: { 0 }, onReady: {})

@@ -305,7 +305,7 @@ private final class ResponseCollector: ChannelInboundHandler, Sendable {
 
 @Suite("Which relay is asked")
 struct RelayChoiceTests {
-    @Test("relays are tried in name order, three at a time, wrapping around")
+    @Test("a node asks possible link relays in name order, three at a time, wrapping around")
     func order() {
         var choice = RelayChoice()
         let names = ["b", "c", "d", "e"]

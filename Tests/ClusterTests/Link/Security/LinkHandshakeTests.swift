@@ -257,7 +257,7 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("the number of unauthenticated connections is limited")
+    @Test("unauthenticated link connections are limited in number, and a member can still link afterwards")
     func manyUnauthenticatedPeers() async throws {
         let credentials = try Self.credentials([0])
         let log = LogLines()

@@ -21,7 +21,7 @@ struct LinkSecurityTests {
         #expect(choice.index == 0)
     }
 
-    @Test("the first bytes distinguish a TLS handshake, a hello and other input")
+    @Test("the link port distinguishes a TLS handshake, a hello and other input by their first bytes")
     func preamble() {
         let long = String(repeating: "n", count: 200)
         for name in ["a", long] {
@@ -64,7 +64,7 @@ struct LinkSecurityTests {
         #expect(try self.source("::ffff:203.0.113.1") == self.source("203.0.113.1"))
     }
 
-    @Test("failures are logged once a minute per address, with the count since the previous line")
+    @Test("link failures are logged once a minute per address, with the count since the previous line")
     func failureLog() {
         var log = FailureLog()
         let start = NIODeadline.uptimeNanoseconds(1)

@@ -7,7 +7,7 @@ import Testing
 struct RefusalHistoryTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test("a refusal is persistent after ten seconds without a pause")
+    @Test("a peer's link refusals count as persistent once they have continued for ten seconds without a pause")
     func persistence() {
         var history = RefusalHistory()
         let seconds: [Int64] = [0, 2, 4, 6, 8, 10, 12, 30]
@@ -15,7 +15,7 @@ struct RefusalHistoryTests {
         #expect(persistent == [10, 12])
     }
 
-    @Test("refusals beyond the limit are reported at once")
+    @Test("a link refusal is reported at once if the refusal history has no room for its peer")
     func limit() {
         var history = RefusalHistory()
         let reported = (0...RefusalHistory.seriesMax).filter { history.record("n\($0)", now: self.start) }

@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("received frames are processed even if the connection closes before their turn")
+    @Test("received link frames are processed even if the connection closes before their turn")
     func remainderAtClose() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })

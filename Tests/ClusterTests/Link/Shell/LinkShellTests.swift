@@ -293,7 +293,7 @@ struct LinkShellTests {
         try await a.stop()
     }
 
-    @Test("a table reaches the peer as deltas, after a long absence as a snapshot, and is kept over reconnects")
+    @Test("a peer gets a subscription table as deltas, or as a snapshot when far behind, and keeps it over reconnects")
     func tables() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in

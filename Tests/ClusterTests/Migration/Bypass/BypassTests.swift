@@ -95,7 +95,7 @@ struct BypassTests {
         }
     }
 
-    @Test("a peer that lags but keeps responding is not bypassed")
+    @Test("a session claim does not bypass a peer that lags but keeps responding")
     func laggingPeer() {
         let nodes = Nodes()
         nodes.freezeC()
@@ -141,7 +141,7 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect(client, discards: discards)))
     }
 
-    @Test("a bypassed node waits for the claims that it has missed")
+    @Test("a node that was bypassed accepts a client only after it has received the claims that it missed")
     func stalledLink() {
         let nodes = Nodes()
         nodes.stalled = ["ac", "ca"]
@@ -162,7 +162,10 @@ struct BypassTests {
         #expect(nodes.results[older] == .some(.superseded))
     }
 
-    @Test("a frozen peer is bypassed only if it has finished listing its sessions", arguments: [false, true])
+    @Test(
+        "a session claim bypasses a frozen peer only if that peer has finished listing its sessions",
+        arguments: [false, true]
+    )
     func sessionList(isSent: Bool) {
         let nodes = Nodes()
         nodes.cores["c"]?.bypass.onListBegun(for: "a")
@@ -172,7 +175,7 @@ struct BypassTests {
         #expect(nodes.isAcceptedSoon(nodes.connect("s")) == isSent)
     }
 
-    @Test("a node that was isolated waits for the peers that are still unlinked")
+    @Test("a session claim on a node that was isolated waits for the peers that are still unlinked")
     func rejoining() {
         let nodes = Nodes()
         nodes.freezeC()

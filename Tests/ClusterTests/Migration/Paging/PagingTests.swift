@@ -190,7 +190,10 @@ struct PagingTests {
         withdrawn.expect(.finish(1, sources: [], .interrupted))
     }
 
-    @Test("once a dead source's pages are dropped, its late state is declined", arguments: 1...8)
+    @Test(
+        "a paged queue transfer drops a dead source's pages, and declines the state that it sends later",
+        arguments: 1...8
+    )
     func death(step: Int) {
         var node = PagingNode()
         node.play(0...step)
@@ -201,7 +204,10 @@ struct PagingTests {
         node.expect(.finish(1, sources: [], .interrupted))
     }
 
-    @Test("of a paged and an inline session, only the newer one migrates", arguments: [true, false])
+    @Test(
+        "if two nodes have a client's session, only the newer one migrates, whether or not it is paged",
+        arguments: [true, false]
+    )
     func twoHolders(isPagedNewer: Bool) {
         var node = PagingNode()
         node.play(0...0)
@@ -210,7 +216,7 @@ struct PagingTests {
         node.expect(.paging(.open(1, source: "a", head: ByteBuffer())), times: isPagedNewer ? 1 : 0)
     }
 
-    @Test("a client that leaves its transfer for a third node is refused at once, and the transfer continues")
+    @Test("a client that moves to a third node during its queue transfer is refused, and the transfer continues")
     func impatientClient() {
         var (source, destination) = (self.source(), PagingNode())
         destination.play(0...3)
@@ -221,7 +227,7 @@ struct PagingTests {
         #expect(source.core.migratingCount == 1 && destination.core.migratingCount == 1)
     }
 
-    @Test("the source and a deferred claim keep waiting while a transfer without a client sends keep-alives")
+    @Test("keep-alives from a queue transfer without a client keep its source and a deferred claim waiting")
     func heldClaim() {
         var source = self.source(isTransfer: true)
         var third = PagingNode()

@@ -28,7 +28,7 @@ struct ReplicaBacklogTests {
         )
     }
 
-    @Test("batches that wait too long for the disk are confirmed from memory, and their sessions can be looked up")
+    @Test("a replica node confirms batches from memory if its disk stalls, and can still look up their sessions")
     func confirms() {
         var backlog = ReplicaBacklog()
         let first = backlog.add(self.batch(1), isOfCompleteReplica: true, now: self.start)
@@ -51,7 +51,7 @@ struct ReplicaBacklogTests {
         #expect(Array(backlog.clients).isEmpty)
     }
 
-    @Test("beyond a size limit, batches are confirmed only as fast as the disk writes them")
+    @Test("a replica node with a full write backlog confirms batches only as fast as its disk writes them")
     func bound() {
         var backlog = ReplicaBacklog()
         let numbers = (1...4).map {

@@ -43,7 +43,7 @@ struct ConsoleAccessTests {
     }
 
     @Test(
-        "a request that a proxy has forwarded does not count as local",
+        "a console request that a proxy has forwarded does not count as local",
         arguments: ["Forwarded", "X-Forwarded-For", "Via", "via"]
     )
     func proxies(header: String) throws {
@@ -51,7 +51,7 @@ struct ConsoleAccessTests {
     }
 
     @Test(
-        "an anonymous request for a public host name is refused, to prevent DNS rebinding",
+        "an anonymous console request for a public host name is refused, to prevent DNS rebinding",
         arguments: [
             ("localhost:7948", nil), ("gateway-1", nil), ("[::1]:7948", nil), ("node.internal:80", nil),
             ("LOCALHOST", nil), ("example.org:7948", .wrongHost), ("127.0.0.1.example.org", .wrongHost),
@@ -141,7 +141,7 @@ struct ConsoleAccessTests {
         #expect(tokens.count == 100 && tokens.allSatisfy { $0.utf8.count == 43 })
     }
 
-    @Test("a token file may have comments, blank lines and CRLF line ends")
+    @Test("a console token file may have comments, blank lines and CRLF line ends")
     func tokenFile() throws {
         let tokens = try ConsoleTokens("# Prometheus\r\n\r\n  metrics\t\(Self.token)  \r\n# end")
         #expect(tokens[Self.token]?.permission == .metrics)

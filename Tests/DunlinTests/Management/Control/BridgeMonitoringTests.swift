@@ -50,7 +50,7 @@ struct BridgeMonitoringTests {
         #expect(survey.list.text.contains("session delete '$bridge/hq'"))
     }
 
-    @Test("the check reports different and missing settings, including on earlier releases")
+    @Test("node check reports different and missing bridge settings, including on earlier releases")
     func differences() async throws {
         let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest().encodedLine())
         let survey = try self.survey(

@@ -130,7 +130,7 @@ struct CheckTests {
         #expect(!response.isEqual && !response.text.contains("No differences found"))
     }
 
-    @Test("only the first 500 differences are listed, followed by the number of others")
+    @Test("node check lists only the first 500 differences, followed by the number of others")
     func many() {
         let response = Self.response { report in
             report.peers += (0..<600).map { CheckReport.Peer(name: "x\($0)", epoch: 1, isOutgoingUp: false) }

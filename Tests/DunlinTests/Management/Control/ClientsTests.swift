@@ -62,7 +62,7 @@ struct ClientsTests {
         for wrong in ["?", "a", "_w", "a b"] { #expect(ClientsRequest.identifier(ofCursor: wrong) == nil, "\(wrong)") }
     }
 
-    @Test("client IDs are escaped and truncated in the table")
+    @Test("node clients escapes and truncates client IDs in its table")
     func table() throws {
         let ids = ["a\u{1b}[2J", String(repeating: "x", count: 1000)]
         let response = ClientsRequest.Response(

@@ -165,7 +165,7 @@ struct ControlServerTests {
         #expect(!channel.isActive && ends == 1)
     }
 
-    @Test("stale sockets are replaced or deleted, and a live one is left alone")
+    @Test("stale control sockets are replaced or deleted at startup, and a live one is left alone")
     func stale() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -182,7 +182,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a regular file at the socket's path is never replaced, and is an error if the path is explicit")
+    @Test("a regular file at the control socket's path is never replaced, and is an error if the path is explicit")
     func file() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -253,7 +253,7 @@ struct ControlDirectoryTests {
         #expect(!paths(["XDG_RUNTIME_DIR": "relative"], 7).contains("relative/dunlin"))
     }
 
-    @Test("a folder is not trusted if others can write to it, another user owns it, or it is a symbolic link")
+    @Test("a control socket folder is not trusted if others can write to it, another user owns it, or it is a symlink")
     func closed() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: "\(directory)/open")

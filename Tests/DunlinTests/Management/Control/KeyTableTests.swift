@@ -8,7 +8,7 @@ struct KeyTableTests {
         KeyRequest.Entry(name: name, outcome: .done, message: nil, keys: keys)
     }
 
-    @Test("the table shows on how many nodes each key is primary, and which nodes lack it")
+    @Test("the table of cluster keys shows on how many nodes each key is primary, and which nodes lack it")
     func table() {
         let unresponsive = KeyRequest.Entry(name: "n4", outcome: .unresponsive, message: "it did not answer", keys: nil)
         let response = KeyRequest.Response(

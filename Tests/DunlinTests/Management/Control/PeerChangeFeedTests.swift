@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Per-peer change feed")
 struct PeerChangeFeedTests {
-    @Test("an entry's final value reaches current peers, and a restarted peer gets only open and added entries")
+    @Test("the change feed sends an entry's final value to current peers, but not to a peer that has restarted")
     func finalValue() {
         var feed = PeerChangeFeed<Int, String>(pageSize: 10)
         feed.restart(for: "a")

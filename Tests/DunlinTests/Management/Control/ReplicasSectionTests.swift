@@ -35,7 +35,7 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection.systemTopicValues(status).first { $0.name == "replicas/backups" }?.value == 0)
     }
 
-    @Test("in-sync, hosted and promoted replicas appear in the text and in $SYS")
+    @Test("in-sync, hosted and promoted replicas appear in the status text and in $SYS")
     func inSync() {
         let status = Self.status {
             $0.replicaNodes = [.init(name: "n\u{1b}2", isInSync: true, batch: 3)]
@@ -74,7 +74,7 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection.systemTopicValues(status).last?.value == 7)
     }
 
-    @Test("the status of a release without the unsafe backlog is decoded")
+    @Test("the replica status of an earlier release decodes although it has no unsafe_backlog field")
     func earlierRelease() throws {
         let json: String =
             #"{"wanted":1,"batch":0,"backups":[],"copies":[],"stand_ins":[],"unsafe":0,"alone_seconds":0}"#

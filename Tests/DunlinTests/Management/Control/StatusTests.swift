@@ -106,7 +106,7 @@ struct StatusTests {
         #expect(response.text.contains("broker\n"))
     }
 
-    @Test("the node section has the name, release, uptime, boot epoch and listeners")
+    @Test("the node section of the status has the name, release, uptime, boot epoch and listeners")
     func node() throws {
         let response = Self.response()
         let text = """
@@ -266,7 +266,7 @@ struct StatusTests {
         #expect(peers.map { $0["clock_ahead_ms"] as? Int } == [-90_000, 59_000, nil])
     }
 
-    @Test("a live node with links disabled is listed as unlinked, and a Serf agent is not listed")
+    @Test("the link status lists a live node with links disabled as unlinked, and omits a Serf agent")
     func unlinked() {
         let node = ["role": "dunlin"]
         let members = [

@@ -26,7 +26,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "messages after a marker are stored until the migration ends, and are not sent with the session",
+        "messages after a migration's marker are stored until the migration ends, and are not sent with the session",
         arguments: [false, true]
     )
     func storesBeside(stays: Bool) async throws {

@@ -117,7 +117,7 @@ struct SessionImageTests {
     }
 
     @Test(
-        "an offline session's expiry and will are transferred as remaining times"
+        "a session image carries an offline session's expiry and will delay as remaining times"
     )
     func offlineDeadlines() throws {
         var state = self.state()

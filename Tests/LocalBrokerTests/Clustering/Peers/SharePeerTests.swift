@@ -56,7 +56,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "a peer gets one ordinary record and one for all its groups, each at its own QoS, retained or not",
+        "a peer gets one ordinary record and one for all its share groups, each at its own QoS, retained or not",
         arguments: [false, true]
     )
     func groupsAndOrdinary(retain: Bool) async throws {
@@ -193,7 +193,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("members on an unlinked peer are chosen only if there are no others")
+    @Test("share group members on an unlinked peer are chosen only if there are no others")
     func unlinked() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]
@@ -214,7 +214,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "a local offline member is preferred to a peer's, and a persistent one there delays the acknowledgement",
+        "a share group prefers a local offline member, and a peer's persistent one delays the acknowledgement",
         arguments: [true, false]
     )
     func offline(isPersistent: Bool) async throws {

@@ -11,7 +11,7 @@ struct StalledPeerTests {
         try await peer.broker.linkLoop.submit { peer.outlet.value.waits.count }.get()
     }
 
-    @Test("a stalled peer is skipped once a second node has the message, unless it has a persistent subscriber")
+    @Test("an acknowledgement skips a stalled peer without a persistent subscriber once another peer has the message")
     func stalled() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let healthy = try await broker.attachPeer("b", confirms: false)

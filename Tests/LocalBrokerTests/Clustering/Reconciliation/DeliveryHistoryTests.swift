@@ -97,7 +97,7 @@ struct DeliveryHistoryTests {
         #expect(history.all == model)
     }
 
-    @Test("stored history rows are ignored if they are malformed, have no session or belong to another client")
+    @Test("stored delivery history rows are ignored if they are malformed, have no session or belong to another client")
     func invalidRows() {
         var runs = NumberRuns()
         runs.insert(self.id(1))

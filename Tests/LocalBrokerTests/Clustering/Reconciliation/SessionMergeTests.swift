@@ -79,7 +79,7 @@ struct SessionMergeTests {
         #expect(decisions == [false, true, true, false])
     }
 
-    @Test("a merge adds, once and in order, the messages that are neither queued nor acknowledged")
+    @Test("a session merge adds, once and in order, the messages that are neither queued nor acknowledged")
     func model() {
         let all: [UInt64] = Array(UInt64(1)...40)
         for seed in UInt64(0)..<30 {
@@ -204,7 +204,7 @@ struct SessionMergeTests {
 
     // MARK: Ledgers
 
-    @Test("a ledger is bounded, keeps the session's first and last nodes, and ignores an older copy's unsubscriptions")
+    @Test("a session's ledger is bounded, keeps its first and last nodes, and ignores an older copy's unsubscriptions")
     func bounds() {
         var older = SessionLedger()
         for number in UInt64(1)...300 {
@@ -223,7 +223,7 @@ struct SessionMergeTests {
     }
 
     @Test(
-        "a ledger is deleted after two consecutive checks find the cluster healthy, once the queue is empty",
+        "a session's ledger is deleted after two consecutive healthy cluster checks, once its queue is empty",
         arguments: [false, true]
     )
     func sweeps(hasMessage: Bool) throws {
@@ -288,7 +288,7 @@ struct SessionMergeTests {
         #expect(decoded.provisional?.expiryPostponedSeconds == 9)
     }
 
-    @Test("a stored provisional mark is replicated, and valid only when complete and for its own client")
+    @Test("a provisional session's stored mark is replicated, and is valid only if complete and for its own client")
     func mark() {
         let client = ClientID(text: "a")
         let mark = ProvisionalSession(original: self.home, willPostponedSeconds: 300, expiryPostponedSeconds: 9)

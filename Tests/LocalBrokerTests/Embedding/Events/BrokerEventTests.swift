@@ -32,7 +32,7 @@ struct BrokerEventTests {
         (.missed(4), [], "missed: 4"),
     ]
 
-    @Test("each event has its kind and a one-line description")
+    @Test("each broker event has its expected kind and one-line description")
     func kinds() {
         for (event, kind, line) in Self.all {
             #expect(event.kind == kind)

@@ -24,7 +24,7 @@ struct ClientChangeTests {
         }
     }
 
-    @Test("dropped messages are reported in batches, by cause")
+    @Test("the dropped-message callback reports drops in batches, with their client and cause")
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 10 }) { broker in
             let reported = Mutex<[DroppedMessages]>([])

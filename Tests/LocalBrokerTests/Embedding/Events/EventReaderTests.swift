@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Reading events")
 struct EventReaderTests {
-    @Test("a full buffer drops the oldest events and reports their count, without blocking the broker")
+    @Test("a slow event reader loses the oldest events and gets their count, without blocking the broker")
     func slow() async throws {
         try await TestBroker.run { broker in
             let events = broker.broker.events(.connected, buffer: FeedBuffer(count: 2))
@@ -17,7 +17,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("each reader gets exactly the kinds of events that it requested")
+    @Test("each event reader gets exactly the kinds of events that it requested")
     func kinds() async throws {
         try await TestBroker.run { broker in
             let coming = EventLines(broker.broker.events(.connected))

@@ -133,7 +133,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("consecutive drops are combined into one event per client and cause")
+    @Test("consecutive dropped messages are combined into one event per client and cause")
     func many() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let feed = broker.shared.events.open(.dropped, FeedBuffer())

@@ -11,7 +11,7 @@ struct BrokerSubscribeTests {
         filters.map { Subscription(filter: $0, maximumQoS: .atLeastOnce) }
     }
 
-    @Test("a connected client gets the messages, and the retained ones, until the subscription ends")
+    @Test("a subscription made on a connected client's behalf delivers live and retained messages until it is removed")
     func connected() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")

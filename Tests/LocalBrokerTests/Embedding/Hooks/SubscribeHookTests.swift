@@ -121,7 +121,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("topic limits apply to a filter that the hook has rewritten")
+    @Test("topic limits apply to a filter that the subscribe hook has rewritten")
     func limits() async throws {
         try await self.run(levels: 1) { broker in
             let client = try await broker.connect("c")

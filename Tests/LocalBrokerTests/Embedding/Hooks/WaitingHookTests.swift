@@ -91,7 +91,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "messages sent before a client closes pass the hook and are delivered before its will",
+        "messages sent before a client closes pass a slow publish hook and are delivered before its will",
         arguments: [false, true]
     )
     func clientDisconnected(sendsDisconnect: Bool) async throws {
@@ -127,7 +127,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("messages pass the hook and are delivered even if the client closes immediately")
+    @Test("messages pass an asynchronous publish hook and are delivered even if the client closes immediately")
     func closedAtOnce() async throws {
         let hook = PublishHook { _, _ in
             await Task.yield()
@@ -147,7 +147,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("a large burst that passes the hook reaches all of many subscribers in order")
+    @Test("a large burst that passes the publish hook reaches all of many subscribers in order")
     func manyReceivers() async throws {
         let hook = PublishHook { _, _ in .accept }
         try await TestBroker.run(.hooked { $0.hooks.publish = hook }) { broker in
@@ -186,7 +186,7 @@ struct WaitingHookTests {
         #expect(record.all == ["1"])
     }
 
-    @Test("a takeover while the hook is running loses no message, not even at QoS 0")
+    @Test("a takeover while the publish hook is running loses no message, not even at QoS 0")
     func takenOver() async throws {
         let gate = HookGate()
         let hook = PublishHook { message, _ in

@@ -41,7 +41,7 @@ struct LocalEncoderTests {
         #expect(records.readableBytes == 0)
     }
 
-    @Test("a property that no PUBLISH may have is refused")
+    @Test("an in-process message with a property that is invalid in PUBLISH is refused")
     func properties() throws {
         var records = ByteBuffer()
         for change: (inout Properties) -> Void in [

@@ -17,7 +17,7 @@ struct LocalMessagesTests {
         return texts
     }
 
-    @Test("a subscription receives messages from all shards once each, with their payload and properties")
+    @Test("an in-process subscription receives messages from all shards once each, with payload and properties")
     func clients() async throws {
         try await TestBroker.run { broker in
             var messages = try await broker.broker.messages(matching: "a/#", "a/b", "+/b", "a/b").makeAsyncIterator()
@@ -37,7 +37,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("a subscription first receives each matching retained message once")
+    @Test("an in-process subscription first receives each matching retained message once")
     func retained() async throws {
         try await TestBroker.run { broker in
             let count = 300
@@ -56,7 +56,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("a subscription is not counted or listed as a client, even if QoS 0 is queued for offline clients")
+    @Test("an in-process subscription is not counted or listed as a client, even if offline clients queue QoS 0")
     func uncounted() async throws {
         try await TestBroker.run(.test { $0.queuesAtMostOnce = true }) { broker in
             let before = try await broker.broker.status()
@@ -72,7 +72,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("peers know a subscription's filters and forward messages for as long as its sequence is held")
+    @Test("peers forward messages to an in-process subscription for as long as its sequence is held")
     func peers() async throws {
         let observer = Observer()
         let inner = try await Broker.make(configuration: .test())
@@ -147,7 +147,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("iteration ends when the reading task is cancelled, whether it is waiting or busy")
+    @Test("iterating an in-process subscription ends when the task is cancelled, whether it is waiting or busy")
     func cancelled() async throws {
         try await TestBroker.run { broker in
             let messages = try await broker.broker.messages(matching: "t")
@@ -202,7 +202,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("with slowPublishers, a filling buffer applies backpressure while the reader is active")
+    @Test("with slowPublishers, an in-process subscription's filling buffer applies backpressure while it is read")
     func slowPublishers() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = broker.broker.shards[0]

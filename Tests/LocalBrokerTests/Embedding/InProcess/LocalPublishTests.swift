@@ -35,7 +35,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("messages of one publisher name stay in order across tasks and batches")
+    @Test("in-process messages under one publisher name stay in order across tasks and batches")
     func order() async throws {
         try await TestBroker.run { broker in
             let reader = try await broker.broker.messages(matching: "t", buffer: FeedBuffer(count: 100_000))
@@ -61,7 +61,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a large batch of small and large messages arrives complete and in order")
+    @Test("a large batch of small and large in-process messages arrives complete and in order")
     func bulk() async throws {
         try await TestBroker.run { broker in
             let count = 20_000
@@ -189,7 +189,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("publishing waits while a peer's link is congested, and a stop does not lose the message")
+    @Test("in-process publishing waits while a peer's link is congested, and a stop does not lose the message")
     func congestion() async throws {
         for stops in [false, true] {
             try await TestBroker.run { broker in
@@ -218,7 +218,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("publishing a retained message waits for a congested link even without subscribers")
+    @Test("publishing a retained message in process waits for a congested link even without subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -310,7 +310,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a message that is still waiting for a peer is refused when the broker stops")
+    @Test("an in-process publish that is still waiting for a peer throws when the broker stops")
     func stoppedWhileWaiting() async throws {
         let broker = try await Broker.start(configuration: .test())
         let peer = try await TestBroker(broker: broker, address: #require(broker.addresses.first))

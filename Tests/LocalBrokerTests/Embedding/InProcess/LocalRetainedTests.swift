@@ -48,7 +48,7 @@ struct LocalRetainedTests {
         }
     }
 
-    @Test("deleting by filter returns the count, and notifies subscribers and peers")
+    @Test("deleting retained messages by filter returns their count, and notifies subscribers and peers")
     func deletion() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -55,7 +55,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("connections far beyond the limit are closed on accept, and the count recovers")
+    @Test("connections far beyond the limit are closed on accept, and the connection count recovers afterwards")
     func unheard() async throws {
         try await TestBroker.run(.test { $0.maximumConnections = 1 }) { broker in
             _ = try await broker.connect("a")

@@ -68,7 +68,7 @@ struct MemoryGovernorTests {
         #expect(requested == (0..<16).map { $0 == 4 || $0 == 14 })
     }
 
-    @Test("every four memory levels halve a client's queue limit, down to the floor")
+    @Test("every four memory pressure levels halve a client's queue limit, down to a minimum size")
     func limits() {
         var limits = ShardLimits(.test())
         let floor = ShardLimits.floorBytes
@@ -101,7 +101,7 @@ struct ProcessMemoryTests {
     }
 
     @Test(
-        "cgroup values that mean no limit are recognized",
+        "a cgroup memory limit of max, 0 or a huge number counts as no limit",
         arguments: [("max\n", nil), ("1048576\n", 1_048_576), ("9223372036854771712\n", nil), ("0\n", nil), ("", nil)]
     )
     func limit(text: String, bytes: Int?) {

@@ -107,7 +107,7 @@ struct FlapDetectorTests {
 
 @Suite("Log lines about limits")
 struct LimitLineTests {
-    @Test("each limit is logged at most every ten seconds, with the number of times it was reached")
+    @Test("each broker limit is logged at most every ten seconds, with the number of times it was reached")
     func lines() {
         var limits = ShardLimits(BrokerConfiguration.test())
         let start = NIODeadline.uptimeNanoseconds(1)

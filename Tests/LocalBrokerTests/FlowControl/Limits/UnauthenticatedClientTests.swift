@@ -143,7 +143,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("messages that are refused count as received, and against the rate")
+    @Test("refused messages count as received, and against the client's message rate")
     func refusedMessages() async throws {
         let configuration = BrokerConfiguration.test {
             $0.systemIntervalSeconds = 0

@@ -202,7 +202,7 @@ struct RetainedExpiryTests {
     }
 
     @Test(
-        "a peer's tombstone keeps its expiry, capped at the lifetime of a new local one"
+        "a peer's retained tombstone keeps its expiry, capped at the lifetime of a new local one"
     )
     func tombstonesOfPeers() {
         self.store.set(octets("short"), "", stamp: self.stamp(1), expiry: 5_100, origin: .peer, now: 5_000)

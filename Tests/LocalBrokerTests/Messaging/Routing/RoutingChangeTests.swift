@@ -29,7 +29,7 @@ struct RoutingChangeTests {
         self.log.listen(to: self.table)
     }
 
-    @Test("only a filter's first and last session cause a route change")
+    @Test("the routing table reports a change only for a filter's first and last subscriber")
     func firstAndLast() {
         self.table.apply([.add("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0)])
@@ -40,7 +40,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", nil)])
     }
 
-    @Test("a QoS change is reported only if it changes the filter's highest QoS")
+    @Test("the routing table reports a QoS change only if it changes the filter's highest QoS")
     func highestQoS() {
         self.table.apply([.add("a/#", sessionID(1), qos: 1)])
         self.table.apply([.add("a/#", sessionID(2), qos: 0)])
@@ -83,7 +83,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a/#", 0), RouteChange("a", nil)])
     }
 
-    @Test("routes of peers are not reported, and do not mask those of sessions")
+    @Test("peers' routes cause no route changes, and do not hide the changes of local sessions")
     func peersDoNotCount() {
         self.table.apply([.add("a", peerID(1), qos: 2)])
         #expect(self.log.take() == [])

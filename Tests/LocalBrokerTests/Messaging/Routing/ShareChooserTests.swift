@@ -164,7 +164,7 @@ struct ShareChooserTests {
         for (count, share) in zip(counts, members) { #expect(abs(count - Int(share) * 250) < 200) }
     }
 
-    @Test("with no member online, a local offline member is preferred, then one on a reachable peer")
+    @Test("with no member online, a share group prefers a local offline member, then one on a reachable peer")
     func offline() {
         #expect(
             Group(present: 0, offline: 2, peers: [(0, .waiting)]).chosen(.local, times: 10) == [

@@ -141,7 +141,7 @@ struct SendPacerTests {
         #expect(link.run(seconds: 30, speed: 50, unpaced: 60).paced >= 25 * 30_000)
     }
 
-    @Test("replies stay prompt during a backlog if QoS 0 needs less than half of the link")
+    @Test("replies stay prompt during a paced backlog if QoS 0 traffic needs less than half of the link")
     func mixed() {
         var link = Link(roundTrip: 20)
         let outcome = link.run(seconds: 30, speed: 50, unpaced: 20)

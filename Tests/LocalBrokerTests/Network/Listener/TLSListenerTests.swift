@@ -128,7 +128,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("the last of several common names is used, and a subject without one has no name")
+    @Test("a certificate's name is the last of its common names, and a subject without one has no name")
     func commonName() throws {
         let certificates = TestCertificates(directory: "", ca: try TestCertificates.makeCA("authority"))
         func name(_ subject: DistinguishedName) throws -> String? {

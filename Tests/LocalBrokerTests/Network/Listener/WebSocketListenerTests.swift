@@ -52,7 +52,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("if access depends on the address, a foreign origin is refused and told which setting allows it")
+    @Test("if access depends on the address, a foreign WebSocket origin is refused and told which setting allows it")
     func strangePage() async throws {
         try await Self.run { broker in
             for (origin, status) in [("http://evil.example", 403), ("http://127.0.0.1:8083", 101)] {
@@ -238,7 +238,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a ping of 125 bytes is echoed in a pong, and a pong gets no response")
+    @Test("a WebSocket ping of 125 bytes is echoed in a pong, and a pong gets no response")
     func ping() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -251,7 +251,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("all packets for a client in one tick are sent in one frame")
+    @Test("all packets for a client in one event loop tick are sent in one WebSocket frame")
     func oneFrame() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -271,7 +271,7 @@ struct WebSocketListenerTests {
     // MARK: Closing
 
     @Test(
-        "the client's close code is echoed, and its will is published",
+        "a client's WebSocket close code is echoed, and its will is published",
         arguments: [[], [0x03, 0xE8], [0x03, 0xE9], [0x0B, 0xB8], [0x03, 0xE8, 0x62, 0x79, 0x65]] as [[UInt8]]
     )
     func closeEchoed(payload: [UInt8]) async throws {
@@ -288,7 +288,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("after DISCONNECT, the broker closes with 1000 even if the client does not respond")
+    @Test("after DISCONNECT, the broker closes a WebSocket with code 1000 even if the client does not respond")
     func gracefulClose() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)

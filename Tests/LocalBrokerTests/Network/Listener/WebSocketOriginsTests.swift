@@ -5,7 +5,7 @@ import Testing
 @Suite("Allowed WebSocket origins")
 struct WebSocketOriginsTests {
     @Test(
-        "by default, only origins with private addresses or local host names are allowed",
+        "by default, only WebSocket origins with private addresses or local host names are allowed",
         arguments: [
             ("http://localhost", true), ("https://LOCALHOST:3000", true), ("http://127.0.0.1:8083", true),
             ("http://192.168.1.5", true), ("http://[::1]:80", true), ("https://[fd00::5]", true),
@@ -40,7 +40,7 @@ struct WebSocketOriginsTests {
         #expect(!WebSocketOrigins.listed(["https://a.example"]).allow(origin))
     }
 
-    @Test("all origins are allowed if clients must authenticate or anyone may connect")
+    @Test("all WebSocket origins are allowed if clients must authenticate or anyone may connect")
     func any() {
         var configuration = BrokerConfiguration()
         var listener = BrokerConfiguration.Listener(host: "", port: 0, webSocket: .init())
@@ -59,7 +59,7 @@ struct WebSocketOriginsTests {
         #expect(WebSocketOrigins(listener, of: configuration) == .any)
     }
 
-    @Test("with a list of origins, only those origins are allowed")
+    @Test("with a list of WebSocket origins, only those origins are allowed")
     func listed() {
         let options = BrokerConfiguration.Listener.WebSocketOptions(allowedOrigins: ["https://a.example"])
         let origins = WebSocketOrigins(.init(host: "", port: 0, webSocket: options), of: BrokerConfiguration())
@@ -68,7 +68,7 @@ struct WebSocketOriginsTests {
     }
 
     @Test(
-        "listed origins are normalized before comparison, including those of apps",
+        "listed WebSocket origins are normalized before comparison, including those of apps",
         arguments: [
             ("https://a.example/", "https://a.example", true), ("https://a.example", "https://a.example/", true),
             ("https://A.example", "https://a.example", true), ("https://a.example:443", "https://a.example", true),

@@ -167,7 +167,7 @@ struct ClientListTests {
         }
     }
 
-    @Test("a search scans fewer sessions per batch if their identifiers are very long")
+    @Test("a client search scans fewer sessions per batch if their client IDs are very long")
     func longIdentifiers() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             try await Self.add((10..<20).map { "\($0)" + String(repeating: "x", count: 65_000) }, to: broker)

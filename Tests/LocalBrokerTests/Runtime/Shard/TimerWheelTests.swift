@@ -44,7 +44,7 @@ struct TimerWheelTests {
         #expect(wakes.count <= 11)
     }
 
-    @Test("a deadline one day away is checked a few dozen times at most, and finally when it is due")
+    @Test("a timer that is due in a day wakes fewer than 32 times, the last time at its deadline")
     func reach() {
         var reach = TimerReach()
         let due = self.start + .hours(24)

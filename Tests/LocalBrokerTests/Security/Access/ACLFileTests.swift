@@ -49,7 +49,7 @@ struct ACLFileTests {
         #expect([("r/a"), ("w/a"), ("b/a"), ("c/a")].map { self.subscribes(rules, $0) } == [true, false, true, true])
     }
 
-    @Test("rules before the first section are for clients without a user name")
+    @Test("ACL rules before the first section apply only to clients without a user name")
     func sections() throws {
         let text = "topic a\nuser alice\ntopic b\nclientid c1\ntopic c\nuser bob\ntopic d\n"
         func topics(_ user: String?, _ client: String) throws -> [String] {
@@ -127,7 +127,7 @@ struct ACLFileTests {
         #expect(self.publishes(rules, "a/$SYS"))
     }
 
-    @Test("a pattern with a user name is not for clients without one")
+    @Test("an ACL pattern with %u grants nothing to a client without a user name")
     func noUser() throws {
         let rules = try self.rules("pattern u/%u\npattern x%u/a\n")
         #expect(!self.publishes(rules, "u/"))
@@ -154,7 +154,7 @@ struct ACLFileTests {
         #expect(try self.subscribes(self.rules("topic read $SYS/#\n"), "$SYS/broker/+"))
     }
 
-    @Test("filters and user names may contain spaces")
+    @Test("filters and user names in an ACL file may contain spaces")
     func spaces() throws {
         for blank in [" ", "\t", "\u{A0}"] {
             let text = "user two words\(blank)\n  topic\tread \(blank)living room/+\(blank)\n"
@@ -162,7 +162,7 @@ struct ACLFileTests {
         }
     }
 
-    @Test("a filter may contain a non-breaking space")
+    @Test("a filter in an ACL file may contain a non-breaking space")
     func blankInFilter() throws {
         #expect(self.subscribes(try self.rules("topic Raum\u{A0}1/#\n"), "Raum\u{A0}1/lamp"))
     }
@@ -176,7 +176,7 @@ struct ACLFileTests {
         }
     }
 
-    @Test("a filter named like a permission is accepted after an explicit permission")
+    @Test("an ACL filter that is named like a permission is accepted after an explicit permission")
     func permissionAsFilter() throws {
         let rules = try self.rules("topic write read\n")
         #expect(self.publishes(rules, "read"))

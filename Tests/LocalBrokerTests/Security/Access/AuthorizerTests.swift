@@ -178,7 +178,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("when too many decisions are pending, further messages and subscriptions are denied")
+    @Test("when too many authorizer decisions are pending, further messages and subscriptions are denied")
     func busy() async throws {
         try await self.run(\.access.maximumPendingDecisions, 0) { broker, authorizer in
             let client = try await broker.connect("c1")

@@ -283,7 +283,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("SCRAM works unless the user is disabled during the exchange", arguments: [false, true])
+    @Test("a directory user logs in with SCRAM unless it is disabled during the exchange", arguments: [false, true])
     func scram(isDisabled: Bool) async throws {
         try await self.run { broker in
             let scram = SCRAMClient(user: "alice", password: "alicepw")

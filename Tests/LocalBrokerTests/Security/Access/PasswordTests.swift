@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Passwords")
 struct PasswordTests {
-    @Test("a hash matches only its password, and two hashes of one password differ")
+    @Test("a password hash matches only its password, and two hashes of one password differ")
     func matches() throws {
         let hash = PasswordHash.make(password: "secret", iterations: 4096)
         #expect(hash.matches(password: Array("secret".utf8)))
@@ -183,7 +183,7 @@ struct PasswordTests {
         return PasswordTable(file)
     }
 
-    @Test("each unknown user gets its own stable salt")
+    @Test("each unknown user gets its own stable SCRAM salt")
     func nobody() throws {
         let book = try self.book(4096, 4096)
         #expect(book.scramVerifier(for: "u1") == book.hashes[UserName("u1")]?.scram)

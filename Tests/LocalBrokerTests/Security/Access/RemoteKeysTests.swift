@@ -87,7 +87,7 @@ struct RemoteKeysTests {
         return try #require(verifier)
     }
 
-    @Test("unknown keys cause one fetch every ten seconds, and a bounded number of logins wait for it")
+    @Test("unknown JWT keys cause one fetch every ten seconds, and a bounded number of logins wait for it")
     func schedule() {
         var schedule = KeyFetchSchedule(refresh: .seconds(300), waitersMax: 2)
         let start = NIODeadline.uptimeNanoseconds(1)
@@ -140,7 +140,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("a stored key set is ignored if it is corrupt or from another source")
+    @Test("a stored JWT key set is ignored if it is corrupt or from another source")
     func stored() async throws {
         try await TestFiles.run { files in
             let source = JWKSSource(try await JWKSSigner("one").document)

@@ -53,7 +53,7 @@ struct TokenTests {
         return client
     }
 
-    @Test("the user name comes from sub or the configured claim, and must match the one in CONNECT")
+    @Test("a token's user name comes from sub or the configured claim, and must match the one in CONNECT")
     func user() {
         #expect(self.validate(["sub": .string("alice")])?.userName == "alice")
         #expect(self.validate(["sub": .string("alice")], user: "")?.userName == "alice")
@@ -101,7 +101,7 @@ struct TokenTests {
         #expect(self.validate(user.merging(["aud": .string("x"), "iss": .string("y")]) { $1 }) != nil)
     }
 
-    @Test("permissions are read from publ and subs, or from acl, and invalid filters are refused")
+    @Test("a token's permissions are read from publ and subs, or from acl, and invalid filters are refused")
     func grants() {
         func grant(_ claims: [String: JWTClaimValue]) -> AcceptedClient? {
             self.validate(claims.merging(["sub": .string("a")]) { $1 })
@@ -236,7 +236,7 @@ struct TokenTests {
         }
     }
 
-    @Test("keys of an unknown type or for another use are skipped and reported")
+    @Test("JSON Web Keys of an unknown type or for another use are skipped and reported")
     func otherKeys() async throws {
         try await TestFiles.run { files in
             let key = ES256PrivateKey()
@@ -269,7 +269,7 @@ struct TokenTests {
     }
 
     @Test(
-        "a file that holds no public key is refused",
+        "a JWT key file that holds no public key is refused",
         arguments: ["", "secret", "{}", #"{"keys":[{"kty":"oct","k":"AA"}]}"#]
     )
     func wrongKey(text: String) async throws {

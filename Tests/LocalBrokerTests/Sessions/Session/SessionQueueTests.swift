@@ -300,7 +300,7 @@ struct SessionQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("a queue from another shard precedes the messages that arrived during the transfer")
+    @Test("after a session changes shards, its old queue precedes the messages that arrived during the transfer")
     func joining() {
         var old = self.queue(["1", "2"])
         _ = self.send(&old, window: 1)

@@ -174,7 +174,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("order is preserved if the queue is moved to storage while a page is being read")
+    @Test("a queue keeps its order if it is moved to storage while one of its pages is being read")
     func lateRead() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -28,7 +28,7 @@ struct ConnectionLogTests {
         #expect(decisions == [true, false, true, false, true, false])
     }
 
-    @Test("eviction spares connected clients, and an evicted entry is not learned again")
+    @Test("a full connection log evicts no connected client, and does not learn an evicted entry again")
     func evicts() {
         var log = ConnectionLog(capacityMin: 4)
         for number: UInt64 in 1...5 { log.note(self.connection(number, number), isLocal: number == 1, nowSeconds: 0) }
@@ -52,7 +52,7 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 23)
     }
 
-    @Test("an open connection rejects wills that peers presume for it, keeps its real will, and learns of a delivery")
+    @Test("a connected client's node rejects a will that peers presume for it, and still publishes the real will")
     func refutes() throws {
         let registry = WillRegistry()
         let open = self.connection(1, 10)
