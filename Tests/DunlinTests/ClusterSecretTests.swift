@@ -13,7 +13,10 @@ struct ClusterSecretTests {
         return configuration
     }
 
-    @Test("the derived key matches the test vector, with or without a line end", arguments: ["", "\r\n"])
+    @Test(
+        "the key derived from a cluster secret matches the test vector, with or without a line end",
+        arguments: ["", "\r\n"]
+    )
     func vector(end: String) {
         #expect(ClusterSecret(Self.text + end).deriveKey().base64 == "Sy94/bm/gKw2WSon8Iymqu6BbBu/PnTr1tpPx2Kxtbw=")
     }

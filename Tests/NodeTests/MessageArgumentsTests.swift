@@ -43,7 +43,7 @@ struct MessageArgumentsTests {
         #expect(command.connection.topic == "a/b")
     }
 
-    @Test("-D takes two or three values, and selects MQTT 5")
+    @Test("the property flag -D of node pub takes two or three values, and selects MQTT 5")
     func properties() throws {
         let settings = try Self.settings(
             "-D",

@@ -232,7 +232,7 @@ struct PromotionWaitTests {
         )
     }
 
-    @Test("a client does not wait for a replica if its primary has responded")
+    @Test("a session claim does not wait for a replica's promotion if the primary itself has responded")
     func holders() {
         var core = self.core()
         let number = self.connect(&core)

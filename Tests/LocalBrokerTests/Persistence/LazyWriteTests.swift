@@ -160,7 +160,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("reading pages for a replica does not write background changes early")
+    @Test("reading pages for a replica does not make the storage writer flush its postponed changes early")
     func replicaReads() async throws {
         try await ManualWriter.run { bench async throws in
             let replication = PageRequester()

@@ -154,7 +154,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("with certificates, each end verifies the other against its CA")
+    @Test("with link certificates, each node verifies its peer against its own CA")
     func certificates() async throws {
         try await TestCertificates.run { certificates in
             let outsiders = TestCertificates(

@@ -43,7 +43,7 @@ struct BridgeMonitoringTests {
         #expect(item.node == "b" && item.state == .connecting && item.error != nil)
     }
 
-    @Test("an orphaned bridge session passes the check, and the list explains how to remove it")
+    @Test("an orphaned bridge session passes node check, and the bridge list explains how to delete it")
     func orphan() throws {
         let survey = try self.survey(self.item("a", .orphaned), peers: [])
         #expect(survey.differences.isEmpty)
