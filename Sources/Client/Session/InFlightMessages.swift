@@ -5,12 +5,14 @@ struct InFlightMessages {
     struct Entry {
         let packetID: UInt16
         var message: OutgoingMessage
-        /// The server has sent PUBREC, and the client has responded with PUBREL.
+        /// The client has sent PUBREL, in response to PUBREC or because it cannot send the message again.
         var isReleased = false
         /// Whether it was sent on the present connection.
         var isSent = true
         /// The exchange is complete. The entry stays until all earlier ones are complete too.
         var isSettled = false
+        /// Whether it was sent in the session that the server has now.
+        var isInSession: Bool = true
     }
 
     private var entries = ShrinkingDeque<Entry>()
@@ -19,6 +21,10 @@ struct InFlightMessages {
     /// The index of the first entry that was not sent on the current connection.
     private var nextToRepeat = 0
     private var lastPacketID: UInt16 = 0
+    /// Whether the entries' identifiers, followed by `lastPacketID`, ascend from the oldest entry's. They do not if they
+    /// have wrapped around while that message was in flight. Until they do again, lookups search all entries, and
+    /// settled entries are removed at once to keep that search short.
+    private var isInSequence: Bool = true
 
     var isEmpty: Bool { self.entries.isEmpty }
     /// Includes settled entries that wait for earlier ones.
@@ -29,13 +35,15 @@ struct InFlightMessages {
 
     /// Returns an identifier that is used by neither a message in flight nor a pending request.
     mutating func newPacketID(besides isTaken: (UInt16) -> Bool) -> UInt16 {
-        var hasReachedOldest = false
         while true {
             self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
             // Identifiers are assigned in sequence, so after wrapping around, the first one in use is the oldest
             // message's.
-            if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID { hasReachedOldest = true }
-            if hasReachedOldest, self.offset(of: self.lastPacketID) != nil { continue }
+            if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID {
+                self.removeSettled()
+                continue
+            }
+            if !self.isInSequence, self.has(self.lastPacketID) { continue }
             if !isTaken(self.lastPacketID) { return self.lastPacketID }
         }
     }
@@ -55,6 +63,7 @@ struct InFlightMessages {
             self.entries.append(entry)
             self.lastPacketID = message.packetID
         }
+        self.removeSettled()
     }
 
     /// Whether there is a message with this identifier.
@@ -65,6 +74,15 @@ struct InFlightMessages {
         self.entries[offset].isReleased = true
     }
 
+    /// Gives up a message, but keeps its identifier in flight until the server responds to PUBREL.
+    ///
+    /// - Returns: the receipt to notify.
+    mutating func abandon(_ packetID: UInt16) -> (any DeliveryReceipt)? {
+        guard let offset = self.offset(of: packetID) else { return nil }
+        self.entries[offset].isReleased = true
+        return self.entries[offset].message.receipt.take()
+    }
+
     /// - Returns: the receipt to notify.
     mutating func settle(_ packetID: UInt16) -> (any DeliveryReceipt)? {
         guard let offset = self.offset(of: packetID) else { return nil }
@@ -73,14 +91,26 @@ struct InFlightMessages {
         self.entries[offset].isSettled = true
         while !self.entries.isEmpty, self.entries[0].isSettled {
             _ = self.entries.popFirst()
-            self.nextToRepeat -= 1
+            // The server may acknowledge a message that this connection has not sent again yet.
+            self.nextToRepeat = max(0, self.nextToRepeat - 1)
         }
+        if !self.isInSequence { self.removeSettled() }
         return receipt
+    }
+
+    /// Removes all settled entries, and determines whether the others are in sequence.
+    private mutating func removeSettled() {
+        self.nextToRepeat = (0..<self.nextToRepeat).count { !self.entries[$0].isSettled }
+        self.entries.removeAll { $0.isSettled }
+        self.isInSequence = (0..<self.entries.count).allSatisfy { offset in
+            let next = offset + 1 < self.entries.count ? self.entries[offset + 1].packetID : self.lastPacketID
+            return self.distance(to: self.entries[offset].packetID) <= self.distance(to: next)
+        }
     }
 
     /// Marks all unsettled messages for retransmission.
     mutating func onDisconnected() {
-        self.entries.removeAll { $0.isSettled }
+        self.removeSettled()
         for offset in 0..<self.entries.count { self.entries[offset].isSent = false }
         self.sentCount = 0
         self.nextToRepeat = 0
@@ -88,29 +118,37 @@ struct InFlightMessages {
 
     /// The server has lost the session, so released messages must be published again.
     mutating func onSessionLost() {
-        for offset in 0..<self.entries.count { self.entries[offset].isReleased = false }
+        for offset in 0..<self.entries.count {
+            self.entries[offset].isReleased = false
+            self.entries[offset].isInSession = false
+        }
     }
 
-    /// The next one to be sent again.
+    /// The next one to be sent again, as it was before this call.
     mutating func nextRepeated() -> Entry? {
         while self.nextToRepeat < self.entries.count {
             let offset = self.nextToRepeat
             self.nextToRepeat += 1
-            if self.entries[offset].isSettled { continue }
+            let entry = self.entries[offset]
+            if entry.isSettled { continue }
             self.entries[offset].isSent = true
+            self.entries[offset].isInSession = true
             self.sentCount += 1
-            return self.entries[offset]
+            return entry
         }
         return nil
     }
 
-    /// Identifiers are assigned in sequence with few gaps, so an entry is at or shortly before the offset that its
-    /// identifier implies.
+    /// How far an identifier follows the oldest entry's. There are 65,535 identifiers, because 0 is not valid.
+    private func distance(to packetID: UInt16) -> Int {
+        (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
+    }
+
+    /// Identifiers in sequence have few gaps, so an entry is at or shortly before the offset that its identifier implies.
     private func offset(of packetID: UInt16) -> Int? {
         guard !self.entries.isEmpty else { return nil }
-        // There are 65,535 identifiers, because 0 is not valid.
-        let distance = (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
-        var offset = min(distance, self.entries.count - 1)
+        guard self.isInSequence else { return (0..<self.entries.count).first { self.entries[$0].packetID == packetID } }
+        var offset = min(self.distance(to: packetID), self.entries.count - 1)
         while offset >= 0 {
             if self.entries[offset].packetID == packetID { return self.entries[offset].isSettled ? nil : offset }
             offset -= 1

@@ -19,9 +19,21 @@ struct StatisticsTests {
             expected[name] = child.value as? Int
         }
         #expect(expected.removeValue(forKey: "health-score") == statistics.healthScore)
+        // The released name of this counter differs from its property's.
+        let publicAddresses = expected.removeValue(forKey: "public-addresses-dropped")
+        expected["strangers-dropped"] = publicAddresses
         #expect(expected.count > 20)
         let counters = statistics.activity + statistics.dropped
         #expect(counters.count == expected.count)
         #expect(Dictionary(counters.map { ($0.name, $0.count) }, uniquingKeysWith: +) == expected)
+    }
+
+    @Test("public addresses that the core refused are reported together with those that the shell refused")
+    func publicAddresses() {
+        var (core, shell) = (GossipStatistics(), GossipStatistics())
+        core.publicAddressesDropped = 2
+        #expect(core.adding(shell: shell) == core)
+        shell.publicAddressesDropped = 3
+        #expect(core.adding(shell: shell).publicAddressesDropped == 5)
     }
 }

@@ -10,7 +10,7 @@ package struct DeleteSessionRequest: ControlRequest {
         package var sessions: Int = 0
         package var messages: Int = 0
         /// The nodes that did not respond, and may have more.
-        package var nodes: [BridgeListRequest.MissingNode] = []
+        package var nodes: [UnavailableNode] = []
     }
 
     package var id: String
@@ -26,7 +26,7 @@ package struct DeleteSessionRequest: ControlRequest {
             throw ControlFailure("a share group has no session; use \"\(ProgramName.current) queue purge\"")
         }
         let request = QueueSizeRequest(queue: self.id)
-        let (peers, missing) = try await status.queryPeers(request, within: .seconds(3))
+        let (peers, missing) = await status.queryPeers(request, within: .seconds(3))
         let own: (node: String, body: QueueSizeRequest.Response) = (
             status.identity.name, await request.respond(by: status.broker)
         )

@@ -51,7 +51,7 @@ package struct QueueRequest: ControlRequest {
         package var kept: Int = 0
         package var next: String?
         /// The nodes that may hold more.
-        package var nodes: [BridgeListRequest.MissingNode] = []
+        package var nodes: [UnavailableNode] = []
 
         /// Adds the response to the next request.
         package mutating func append(_ other: Response) {
@@ -122,7 +122,7 @@ package struct QueueRequest: ControlRequest {
         }
         let request = QueueSizeRequest(queue: self.queue)
         async let own: QueueSizeRequest.Response = request.respond(by: status.broker)
-        let (peers, missing) = try await status.queryPeers(request, within: .seconds(3))
+        let (peers, missing) = await status.queryPeers(request, within: .seconds(3))
         let holders: [(node: String, body: QueueSizeRequest.Response)] = (peers + [(status.identity.name, await own)])
             .filter { $0.body.count != nil }
         guard !holders.isEmpty else {
