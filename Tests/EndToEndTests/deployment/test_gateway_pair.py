@@ -1,4 +1,4 @@
-"""A pair of gateways with the settings of `init`, and keepalived as in docs/reference/manual-setup.md. Whatever happens
+"""A pair of gateways with the settings of `init`, and keepalived as in docs/reference/setup.md. Whatever happens
 to one of them, clients continue at the same address."""
 
 import concurrent.futures

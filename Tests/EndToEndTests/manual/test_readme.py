@@ -24,7 +24,7 @@ from support.tiers import full_only
 
 servers = support.recipes.servers
 
-RECIPE = "reference/manual-setup.md"
+RECIPE = "reference/setup.md"
 
 # These blocks build the project and run this test suite, so the suite cannot run them.
 BUILD_BLOCKS = ["scripts/run\n", "scripts/test\n"]

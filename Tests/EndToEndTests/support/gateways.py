@@ -86,7 +86,7 @@ class Gateway(Machine):
     def set_up(self, first, second):
         subprocess.run([*self.prefix, "sh", "-euc", OWN_RUN, "sh", self._folder / "upper"], check=True)
         self.run(documented_steps()[0])
-        steps = section("reference/manual-setup.md", "Virtual address")
+        steps = section("reference/setup.md", "Virtual address")
         install, restart = re.findall(r"^```sh\n(.*?)^```", steps, re.MULTILINE | re.DOTALL)
         # The package is already installed.
         self.run(install.replace("apt-get install", "true"))

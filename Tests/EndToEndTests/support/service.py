@@ -102,6 +102,6 @@ def documented_steps():
         .partition("\n## systemd service\n")[2]
         .partition("\n## ")[0]
     )
-    manual = (ROOT / "docs/reference/manual-setup.md").read_text().partition("\n## Password file and key file\n")[2]
+    manual = (ROOT / "docs/reference/setup.md").read_text().partition("\n## Password file and key file\n")[2]
     install, check, settings, *_ = re.findall(r"^```sh\n(.*?)^```", section + manual, re.MULTILINE | re.DOTALL)
     return install, settings, check
