@@ -57,7 +57,7 @@ def test_uplink_settings_combine_from_all_sources(run):
 
 
 def test_the_examples_in_the_guide_are_valid(run):
-    examples = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/bridges.md").read_text(), re.DOTALL)
+    examples = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/bridging.md").read_text(), re.DOTALL)
     assert examples
     for example in examples:
         assert any(re.fullmatch(r"bridges\..+\.out", key) for key in rows(run(example)))
