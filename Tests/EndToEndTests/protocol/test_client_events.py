@@ -42,7 +42,7 @@ def test_events_reach_another_node_with_the_documented_fields(pair):
         assert connected.items() >= (common | {"event": "connected"}).items()
         assert disconnected.items() >= (common | {"event": "disconnected", "reason": "client"}).items()
         assert connected["address"].startswith("127.")
-        assert set(disconnected) == names(section("guides/scripting.md", "Client events"), "field")
+        assert set(disconnected) == names(section("reference/statistics.md", "Client events"), "field")
         Client(pair[1], client_id=name).drop()
         assert events(watcher, 2)[1]["reason"] == "connection-lost"
 
