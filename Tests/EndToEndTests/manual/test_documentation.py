@@ -1,4 +1,4 @@
-"""docs/reference/conformance.md names statements, files and tests: all of them exist, and no statement that the sources
+"""docs/internals/conformance.md names statements, files and tests: all of them exist, and no statement that the sources
 name lacks."""
 
 import re
@@ -7,7 +7,7 @@ import pytest
 
 from support.dunlin import ROOT
 
-PAGE = (ROOT / "docs/reference/conformance.md").read_text()
+PAGE = (ROOT / "docs/internals/conformance.md").read_text()
 STATEMENT = r"MQTT3?-\d+(?:\.\d+)+-\d+"
 ROWS = [
     [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]

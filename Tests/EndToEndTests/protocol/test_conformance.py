@@ -1,4 +1,4 @@
-"""Statements of the specification that no client library shows, packet by packet. `docs/reference/conformance.md` names
+"""Statements of the specification that no client library shows, packet by packet. `docs/internals/conformance.md` names
 them."""
 
 import time
