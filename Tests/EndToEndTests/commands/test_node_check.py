@@ -151,5 +151,6 @@ def test_every_field_and_kind_is_documented(cluster):
     absent = {"warnings", *(f"differences[].{field}" for field in of_one)}
     assert names(page, "field") == fields(answer, "differences") | absent
     source = (ROOT / "Sources/Management/Control/Check/CheckRequest.swift").read_text()
-    kinds = re.findall(r"\w+", re.search(r"enum Kind[^\n]*\n *case ([^}]+)", source)[1])
+    cases = re.search(r"enum Kind[^\n]*\n([^}]+)", source)[1]
+    kinds = re.findall(r"\w+", re.sub(r"//.*|\bcase\b|\w+ =", "", cases))
     assert names(page, "kind") == set(kinds)
