@@ -81,7 +81,7 @@ struct ClusterSimulationTests {
     }
 
     @Test(
-        "two runs of one seed produce the same trace",
+        "two cluster simulations with the same seed produce the same trace",
         .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance")
     )
     func replays() throws {

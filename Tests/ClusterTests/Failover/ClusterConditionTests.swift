@@ -19,7 +19,7 @@ struct ClusterConditionTests {
     }
 
     @Test(
-        "a member's absence keeps its age when a peer reports it, and is unhealthy only if the member failed",
+        "an absence that a peer reports keeps its age, and makes the cluster unhealthy only if the member failed",
         arguments: [false, true]
     )
     func absences(hasLeft: Bool) {

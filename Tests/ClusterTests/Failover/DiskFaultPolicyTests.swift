@@ -17,7 +17,7 @@ struct DiskFaultPolicyTests {
         return actions
     }
 
-    @Test("a node with a failing disk refuses replicas after 2 s, and gives way to its own replica after 15 s")
+    @Test("a node with a failing disk refuses replicas after 2 s, and stops after 15 s so that its replica is promoted")
     func yieldsToReplica() {
         #expect(
             self.actions(checks: 31, hasReplica: true)
@@ -25,12 +25,12 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a node without an in-sync replica does not step aside")
+    @Test("a node with a failing disk refuses replicas but keeps running if it has no in-sync replica")
     func stays() {
         #expect(self.actions(checks: 1_000, hasReplica: false) == [4: .refuseReplicas(reason: "error")])
     }
 
-    @Test("a node with a failing disk that was suspended still refuses replicas for a while before it gives way")
+    @Test("a node that resumes after a long pause with a failing disk refuses replicas for a while before it stops")
     func suspended() {
         #expect(
             self.actions(checks: 10, start: .seconds(600), hasReplica: true)

@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("of rival promoted replicas the newest wins, but among several in-sync ones proof of death decides")
+    @Test("the newest of several promoted replicas is used, but among in-sync ones proof of the primary's death wins")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {
@@ -85,7 +85,7 @@ struct EarlyAdoptionTests {
         #expect(core.isHealthy(at: self.at(.hours(24))))
     }
 
-    @Test("an unsettled cluster stays unhealthy for longer after a fault, but does not become unhealthy by itself")
+    @Test("links that are out of sync keep a cluster unhealthy after a fault, but do not make a healthy one unhealthy")
     func disturbance() {
         var core = FailoverCore()
         core.onDisturbance(now: self.at(.zero))
@@ -126,7 +126,7 @@ struct EarlyAdoptionTests {
         #expect(last == [expected])
     }
 
-    @Test("a primary that gossip has not found since startup is not adopted early")
+    @Test("the replica of a primary that has not been seen since startup is not promoted for five minutes")
     func presumedAbsence() {
         var core = PromotionCore()
         for seconds in [0, 299, 300] as [Int64] {
@@ -138,7 +138,7 @@ struct EarlyAdoptionTests {
 
     // MARK: Control messages
 
-    @Test("transfer claims, held replicas and ended sessions have the documented bytes")
+    @Test("the messages for transfer claims, held replicas and ended sessions encode to the documented bytes")
     func controlMessages() throws {
         let claim = MigrationMessage.Claim(
             number: 1,

@@ -41,9 +41,7 @@ struct MemberRecordsTests {
         #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 
-    @Test(
-        "peers learn of a forgotten member and retire its data directory, but not for its current process or a backup"
-    )
+    @Test("a peer that learns of a forgotten member bars later processes from using that member's data directory")
     func forgetting() {
         var records = MemberRecords()
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
@@ -64,7 +62,7 @@ struct MemberRecordsTests {
         #expect(DataDirectoryID(text) == nil)
     }
 
-    @Test("a discarded backlog counts as lost unless its messages are elsewhere")
+    @Test("a discarded backlog counts as lost unless it is in the outbox or a promoted replica has taken it over")
     func disposal() {
         var state = AbsentPeerState()
         #expect(state.disposal(isReplaced: false, isInOutbox: true) == .storedElsewhere)

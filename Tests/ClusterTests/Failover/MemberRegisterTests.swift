@@ -13,7 +13,7 @@ struct MemberRegisterTests {
         return register
     }
 
-    @Test("a member's return overrides earlier records, even with a lower boot epoch")
+    @Test("a forgotten member that returns stays registered after a merge of older records, even with a lower epoch")
     func merging() {
         var forgotten = Self.register("a")
         forgotten.onForgotten("a")
@@ -35,7 +35,7 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
-    @Test("sessions that have all migrated are not missing, even if their failover never ends")
+    @Test("a failed member's sessions are no longer reported as missing once another node has adopted them all")
     func interruptedFailover() {
         let member = NodeID(name: "a", epoch: 5)
         var (adopter, other) = (Self.register("a"), Self.register("a"))
@@ -51,7 +51,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a new node replaces a member that fails later only in a working cluster of three or more")
+    @Test("a new node replaces a member that fails after it has joined only if the cluster had three or more members")
     func laterFailure() {
         func choice(
             peers: Set<String>,

@@ -164,7 +164,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a promoted replica is a peer only while its primary is gone")
+    @Test("a node treats a promoted replica as a peer only while that replica's primary is absent")
     func waitsForPrimary() async throws {
         let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })

@@ -14,14 +14,17 @@ struct PromotionOrderTests {
         return order
     }
 
-    @Test("the first live replica node is chosen, and an unlisted one comes last", arguments: 0...3)
+    @Test(
+        "the first live node in the promotion order promotes its replica, and an unlisted node comes last",
+        arguments: 0...3
+    )
     func first(dead: Int) {
         let living = Array(["a", "b", "c", "new"].dropFirst(dead))
         let opening = living.filter { self.order(at: $0).isNext(for: self.primary) { living.contains($0.name) } }
         #expect(opening == [living[0]])
     }
 
-    @Test("a node that has lost its replica is skipped")
+    @Test("a node that has lost its replica is skipped in the promotion order")
     func declined() {
         var order = self.order(at: "b")
         #expect(order.dependentPrimaries == [self.primary])

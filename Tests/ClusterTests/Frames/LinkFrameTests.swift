@@ -307,7 +307,7 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .hello(hello))
     }
 
-    @Test("a relayed hello names its relay")
+    @Test("a relayed link hello keeps the relay's name when it is encoded and decoded")
     func via() throws {
         var hello = GoldenFrames.hello
         hello.via = "d"

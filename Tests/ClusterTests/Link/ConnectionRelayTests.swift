@@ -8,7 +8,7 @@ import Testing
 struct ConnectionRelayTests {
     private let connection = AcceptedConnection(client: 1, epoch: 1)
 
-    @Test("a large cluster relays connection announcements before messages, after three heartbeats or a member change")
+    @Test("a large cluster defers relaying connection announcements until a message, a member change or a timeout")
     func occasions() {
         var cursor = ConnectionCursor(serial: 0)
         let steps: [(ConnectionCursor.Occasion, peers: Int, end: UInt64)] = [
@@ -52,7 +52,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "a connection announcement is never relayed to its source, and a confirmation covers only direct ones",
+        "a connection announcement is not relayed to its source, or to a peer that confirmed receiving it directly",
         arguments: [true, false]
     )
     func receipts(isDirect: Bool) {
@@ -88,7 +88,7 @@ struct ConnectionRelayTests {
         #expect(log.page(after: 0, countMax: 9).connections == (seconds == 1 ? [later] : []))
     }
 
-    @Test("a page of direct announcements ends at the last direct one")
+    @Test("a page of direct connection announcements omits relayed ones, and its serial stops at the last direct one")
     func end() {
         var log = ConnectionLog()
         log.note(self.connection, isLocal: true, nowSeconds: 0)

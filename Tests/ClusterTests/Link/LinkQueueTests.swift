@@ -119,7 +119,7 @@ struct LinkQueueTests {
         #expect(run.sender.finished == UInt64(run.sequencedProduced.count))
     }
 
-    @Test("above its high-water mark, a link queue drops the oldest QoS 0 and applies backpressure until it drains")
+    @Test("a congested link queue drops its oldest QoS 0 messages, keeps QoS 1, and is congested until acknowledged")
     func bounds() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 1_000_000, messagesMax: 100, batchBytes: 26))
         _ = try sender.onConnected(peerSequence: 0)
@@ -275,7 +275,7 @@ struct LinkQueueTests {
         #expect(policy.decide(pending: 1, now: start + .milliseconds(1)) == .now)
     }
 
-    @Test("a link reconnects at once, then backs off with jitter, and a refused connection proves death")
+    @Test("a broken link retries at once and then with backoff, and a refused reconnect proves that the peer is dead")
     func reconnecting() {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
@@ -311,7 +311,7 @@ struct LinkQueueTests {
         #expect(!refused.isProofOfDeath)
     }
 
-    @Test("control messages do not count towards the queue's byte limit")
+    @Test("control messages do not count towards a link queue's byte limit")
     func controlBytes() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 4_000))
         for _ in 0..<4 { sender.enqueue(control: ByteBuffer(repeating: 1, count: 10_000)) }
@@ -328,9 +328,7 @@ struct LinkQueueTests {
         #expect(sender.bytes == 0 && sender.messages == 0)
     }
 
-    @Test(
-        "when a peer is gone, control messages not marked as lasting become placeholders with the same numbers"
-    )
+    @Test("when a peer becomes absent, its link queue replaces transient control messages with placeholders")
     func lasts() throws {
         var sender = LinkSender(stream: 1)
         _ = try sender.onConnected(peerSequence: 0)

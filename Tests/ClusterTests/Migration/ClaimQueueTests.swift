@@ -42,7 +42,7 @@ struct ClaimQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("a new claim queues behind earlier claims to the same node, but not to another node")
+    @Test("a new session claim queues behind earlier claims to the same node, but not behind claims to another node")
     func newClients() {
         var queue = self.queue()
         _ = queue.onFinished(1, hasSession: true, now: self.now)

@@ -89,7 +89,7 @@ struct EarlyResidualTests {
         #expect(core.onTime(deadline) == [.rejectFrom(key.number, source: "a", ["x"]), .hold("x"), self.finish(key)])
     }
 
-    @Test("if the lagging peer fails after its marker, no state remains once its backlog has arrived")
+    @Test("a migration ends and leaves no state behind if a lagging peer fails between its marker and its backlog")
     func ended() {
         var (core, key) = self.destination()
         _ = self.mark(&core, key)
@@ -99,7 +99,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("a migration neither awaits nor excludes a newly started node that the source does not list as lagging")
+    @Test("a migration completes without waiting for a newly started node that its source does not list as lagging")
     func newPeer() {
         var (core, key) = self.destination(meeting: "y")
         _ = self.mark(&core, key)

@@ -63,7 +63,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a source that was briefly declared dead still forwards a lagging peer's backlog",
+        "a migration's destination accepts a lagging peer's backlog from a source that was briefly declared dead",
         arguments: [true, false]
     )
     func sourceIsBack(isInTime: Bool) {
@@ -103,7 +103,7 @@ struct LaggingPeerTests {
         return (core, key, actions)
     }
 
-    @Test("a claim that is queued at the source is told where the session has migrated")
+    @Test("a claim that waits at a migration's source is told the session's new node when the migration completes")
     func reportsLocation() {
         var core = self.core("a", knowing: ["b", "c"])
         let key = ClaimKey(destination: "b", number: 5)
@@ -230,7 +230,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a restarted node that only the destination knows is not refused")
+    @Test("a migrated session accepts messages from a restarted peer whose restart only the destination knows of")
     func unknownToSource() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onKnown("x", epoch: 8, now: self.now)
@@ -258,7 +258,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migrated session stops excluding a lagging peer after its restart, a timeout or the source's loss")
+    @Test("a migrated session accepts a lagging peer's messages after its restart, a timeout or the source's loss")
     func givesUp() throws {
         var (core, number, _) = self.destination()
         #expect(core.onKnown("x", epoch: 8, now: self.now) == [.acceptFrom(number, node: "x")])
@@ -328,7 +328,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migration's source keeps waiting for a destination that may await its replica, unless that has restarted",
+        "a source does not take a session back from a destination that was absent, unless that node has restarted",
         arguments: [true, false]
     )
     func waitsForReplicaNode(isSameProcess: Bool) throws {
@@ -411,7 +411,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a destination that was wrongly declared dead does not wait for redirected backlogs",
+        "a migration's source tells a destination that was wrongly declared dead that no backlog will follow",
         arguments: [false, true]
     )
     func destinationDeclaredDead(isProven: Bool) {
@@ -454,7 +454,7 @@ struct LaggingPeerTests {
         #expect(core.onMessage(marker, from: "x", now: self.now).contains(ready))
     }
 
-    @Test("the destination requests no marker from a peer that the source lists as lagging")
+    @Test("a migration's destination requests no marker from a peer that the source lists as lagging")
     func leavesUnsettled() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -477,7 +477,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a lagging peer's own claim waits until its backlog has reached the session")
+    @Test("a lagging peer's claim for a migrated session waits until that peer's backlog has reached the session")
     func laggingPeerClaims() {
         var (core, number, _) = self.destination()
         _ = core.onLinkUp("x", now: self.now)
@@ -496,7 +496,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migration does not pause a lagging peer if the source is gone, and only once if it is unresponsive")
+    @Test("a migration pauses a lagging peer at most once for an unresponsive source, and never for an absent one")
     func waitsOnce() throws {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)
@@ -515,7 +515,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("the source keeps residual routes for at most 16 migrations of one client")
+    @Test("a migration's source keeps routes for lagging peers for at most 16 migrations of one client")
     func leavesBounded() {
         var core = self.core("a", knowing: ["b", "x"])
         var retained = 0
@@ -549,7 +549,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a marker that has arrived is applied again when its peer is attached to the broker again")
+    @Test("a migration's source applies a peer's marker again when that peer returns after an absence")
     func markersAgain() {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(destination: "b", number: 5)
@@ -562,7 +562,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a lagging peer that the destination has not met is excluded, unless it appears as a new process",
+        "a migrated session rejects direct messages from an unknown lagging peer, unless that peer has restarted",
         arguments: [7, 8]
     )
     func neverLinked(epoch: UInt64) {

@@ -21,7 +21,7 @@ struct LateSourceTests {
         .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer(integer: UInt32(0)))
     }
 
-    @Test("a source that responds too late keeps its session, which is then compared with the new one")
+    @Test("a node that responds after a claim has timed out keeps its session, which is then compared with the new one")
     func late() throws {
         var (core, number) = self.claiming()
         #expect(core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
@@ -68,7 +68,7 @@ struct LateSourceTests {
         #expect(actions == [.abandon(number, source: "a"), .finish(number, sources: [], nil)])
     }
 
-    @Test("a source that considered the destination dead withdraws the session, and the claim is interrupted")
+    @Test("a migration is interrupted if its source has declared the destination dead and taken the session back")
     func oneSided() throws {
         var source = MigrationCore(name: "a", epoch: 0)
         _ = source.onLinkUp("b", now: self.now)
@@ -88,7 +88,7 @@ struct LateSourceTests {
         #expect(actions.suffix(2) == [.abandon(number, source: "a"), .finish(number, sources: [], .interrupted)])
     }
 
-    @Test("a claim is interrupted if the source withdraws before any of the session has arrived")
+    @Test("a session claim is interrupted if the source takes the session back before any of it has arrived")
     func oneSidedEarly() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -112,7 +112,7 @@ struct LateSourceTests {
     }
 
     @Test(
-        "a client waits for the replica of a node that dies before responding only if it was last there",
+        "a client waits for the replica of a node that dies during its claim only if its session was last there",
         arguments: [true, false]
     )
     func replica(existed: Bool) {
@@ -177,7 +177,7 @@ struct LateSourceTests {
         #expect(core.outgoing.count == 1)
     }
 
-    @Test("a source does not withdraw a claim that was repeated before the link came back")
+    @Test("a migration's source does not cancel a claim that the destination repeated before their link came back")
     func repeatsRequestEarly() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
@@ -214,7 +214,7 @@ struct LateSourceTests {
         #expect(core.onLinkUp("b", now: self.now).first == .send(.response(claim: 2, .none, epoch: 1), to: "b"))
     }
 
-    @Test("the first part of a session is discarded when the source restarts the migration")
+    @Test("a migration's destination discards the subscriptions it has received if the source restarts the migration")
     func duplicated() {
         var (core, number) = self.claiming()
         let first = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)

@@ -57,7 +57,7 @@ struct MigrationCoreTests {
         #expect(actions == [.abandon(number, source: "b"), .finish(number, sources: [], nil)])
     }
 
-    @Test("a merge waits for a slow peer instead of starting again")
+    @Test("a session merge keeps waiting for a slow peer until its timeout, instead of starting again")
     func slowMerge() {
         var (core, number) = self.merging()
         _ = core.onTime(self.now + .seconds(5))
@@ -66,7 +66,10 @@ struct MigrationCoreTests {
         #expect(actions.last == .finish(number, sources: [], nil) && !core.claims.contains(client: "s"))
     }
 
-    @Test("of two nodes that fetch each other's session, the lower claim is refused", arguments: [7, 9] as [UInt64])
+    @Test(
+        "if two nodes claim the same session from each other, the claim with the lower epoch is refused",
+        arguments: [7, 9] as [UInt64]
+    )
     func crossedMerges(epoch: UInt64) {
         var core = self.merging().core
         let claim = MigrationMessage.Claim(
@@ -105,7 +108,7 @@ struct MigrationCoreTests {
     }
 
     @Test(
-        "a session that a peer announces during a claim is compared only if its epoch is higher than the claim's",
+        "a session that a peer announces during a claim is compared with the local one only if it is newer",
         arguments: [7, 9] as [UInt64]
     )
     func announcedDuringClaim(epoch: UInt64) {
@@ -160,7 +163,7 @@ struct MigrationCoreTests {
         #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
     }
 
-    @Test("a sent session is taken back only after a destination with a failing disk would have left")
+    @Test("a migration's source takes back an unconfirmed session only after the confirmation timeout")
     func unconfirmedSession() {
         var core = self.source()
         _ = core.onMessage(.markerRequest(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
@@ -171,7 +174,7 @@ struct MigrationCoreTests {
         #expect(core.onTime(sentAt + core.settings.confirmationTimeout).contains(.takeBack(self.key)))
     }
 
-    @Test("no deadline stays due after a stall that outlasts both deadlines of an outgoing migration")
+    @Test("a migration's source that stalls past both of its deadlines sends the session and sets a new deadline")
     func longStall() {
         var core = self.source()
         _ = core.onMessage(.markerRequest(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)

@@ -73,7 +73,7 @@ struct OfferTests {
         return core.onFenced(ClaimKey(destination: "b", number: 999), fenced, now: self.now)
     }
 
-    @Test("each peer is offered a limited share of the sessions, and another one for each that migrates")
+    @Test("a stopping node offers each peer 32 sessions at first, and one more for each session that migrates")
     func spreads() {
         var core = self.core(linked: ["b", "c", "d"])
         // d is linked, but is about to stop too.
@@ -121,7 +121,7 @@ struct OfferTests {
         #expect(self.offered(actions)["b"] == (fenced == .notAuthorized ? ["s64", "s65"] : ["s65"]))
     }
 
-    @Test("the next claim for a session that was handed over is told its new node")
+    @Test("only the first claim for a session that was handed over is told which node now has the session")
     func handedOff() {
         var core = self.core(linked: ["b", "c"])
         _ = core.onKnown("c", epoch: 7, now: self.now)
@@ -134,7 +134,7 @@ struct OfferTests {
     }
 
     @Test(
-        "a claim restarts if the session moved to a node that had responded, even if the source stops first",
+        "a claim is interrupted if the session was handed to a node that had already reported not having it",
         arguments: [true, false]
     )
     func handedOffAfterResponse(sourceResponds: Bool) {

@@ -73,7 +73,11 @@ struct PromotionWaitTests {
         #expect(self.finishes(core.onTime(later + core.settings.holderTimeout), number))
     }
 
-    @Test("only a bridge waits for as long as a promotion takes", arguments: ["$bridge/hq", "s"], [false, true])
+    @Test(
+        "a bridge's session claim waits as long as a replica's promotion takes, but a client's claim times out",
+        arguments: ["$bridge/hq", "s"],
+        [false, true]
+    )
     func slowPromotion(client: String, isLinked: Bool) {
         var core = self.partitioned()
         let (number, _) = core.onConnect(
@@ -256,7 +260,7 @@ struct PromotionWaitTests {
         #expect(self.finishes(core.onTime(died + .seconds(5)), number))
     }
 
-    @Test("a session that has migrated back to a node is not ended in that node's replica")
+    @Test("a session that migrates back to a node is no longer recorded as having migrated away from it")
     func migratedBack() {
         var core = self.core()
         core.recentMigrations.note(

@@ -88,7 +88,7 @@ struct UnresponsiveHolderTests {
         #expect(core.onTime(self.after(1_000)) == [.finish(clean, sources: [], nil)])
     }
 
-    @Test("a waiting client is served as soon as the node is declared dead")
+    @Test("a client that waits for a stalled node is served as soon as that node is declared dead")
     func dies() {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
@@ -191,7 +191,7 @@ struct UnresponsiveHolderTests {
         )
     }
 
-    @Test("a peer's list of its clients removes that peer from the locations of ended sessions only")
+    @Test("a peer's list of its current clients removes that peer as the location of all other clients")
     func census() throws {
         var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }

@@ -52,7 +52,7 @@ struct OutboxCoreTests {
         #expect(SegmentProgress(label: "?").member.epoch == Redirection.everySession)
     }
 
-    @Test("a member is waited for unless it had no persistent subscriptions or its latest process was released")
+    @Test("the member roster waits for a departed member only if it had persistent subscriptions")
     func roster() {
         var roster = MemberRoster()
         roster.onLinked(self.member)

@@ -137,7 +137,7 @@ struct ReplicaComparisonTests {
         #expect(receiver.applied == Self.position)
     }
 
-    @Test("a comparison that is ahead of the replica is reported as a missing batch")
+    @Test("a replica node reports a missing batch if a comparison refers to a batch that it has not received")
     func missingBatch() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         let comparison = ReplicationMessage.Comparison(table: .wills, isFirst: true, isLast: true)

@@ -70,7 +70,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == [])
     }
 
-    @Test("a primary without a disk accepts members without one")
+    @Test("a primary without a disk may choose a member without a disk as its replica node")
     func memoryOnly() {
         var choice = ReplicaPlacement(primary: Member(name: "a", hasStorage: false), count: 1)
         choice.onMembers([Member(name: "b", hasStorage: false)], now: Self.start)

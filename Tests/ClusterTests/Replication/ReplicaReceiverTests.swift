@@ -39,7 +39,7 @@ struct ReplicaReceiverTests {
     /// A receiver whose replica of generation 2 is complete with one page, and has reached batch 5.
     private static let following = ReplicaReceiver(epoch: 1, applied: position(5, 1), isComplete: true)
 
-    @Test("a replica starts with page 1, and is complete once the last page is applied")
+    @Test("a replica that is being filled becomes complete only when its last page has been applied")
     func filling() throws {
         var receiver = ReplicaReceiver(epoch: 1)
         #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))

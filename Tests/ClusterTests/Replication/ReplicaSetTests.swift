@@ -50,7 +50,7 @@ struct ReplicaSetTests {
         )
     }
 
-    @Test("the old replica stays in use until its replacement is in sync")
+    @Test("a draining replica node stays in use until the replica on its replacement is in sync")
     func replacement() throws {
         var test = self
         let now = Self.start
@@ -78,7 +78,10 @@ struct ReplicaSetTests {
         #expect(test.replicaNodes.lacksInSyncReplica)
     }
 
-    @Test("a replica stays in sync only if its node restarts with the same data", arguments: [nil, 0] as [UInt64?])
+    @Test(
+        "a replica stays in sync across a restart of its node only if that node still has the same data",
+        arguments: [nil, 0] as [UInt64?]
+    )
     func restartedReplicaNode(otherData: UInt64?) throws {
         var test = self
         let now = Self.start

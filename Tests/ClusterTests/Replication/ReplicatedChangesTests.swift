@@ -130,7 +130,7 @@ struct ReplicatedChangesTests {
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 20, body: ByteBuffer(hexadecimal: body)) }
     }
 
-    @Test("an unknown refusal reason from a later release is read as unwilling")
+    @Test("an unknown reason for refusing a replica, as from a later release, is decoded as a general refusal")
     func laterReason() throws {
         let frame = try LinkFrameDecoder.decode(type: 21, body: ByteBuffer(bytes: [0, 99]))
         #expect(frame == .replicated(.none(.unwilling)))

@@ -59,7 +59,7 @@ struct CorrectionTests {
         directives.count { if case .send = $0 { true } else { false } }
     }
 
-    @Test("an accusation of an already refuted incarnation is corrected, and only the accuser is told")
+    @Test("a node answers an accusation that it has already refuted by sending its current state to the accuser alone")
     func refutedBefore() throws {
         var core = try Self.core(peers: 3)
         let accusation = Accusation(incarnation: 100, node: "me", from: "p1")
@@ -89,7 +89,7 @@ struct CorrectionTests {
         #expect(sent == 33)
     }
 
-    @Test("in a large cluster, the accuser is among the first to receive the refutation")
+    @Test("in a large cluster, a node that is suspected sends its refutation to the accuser at once")
     func refutationInLargeCluster() throws {
         for index in 1...20 {
             var core = try Self.core(peers: 20)
@@ -100,7 +100,7 @@ struct CorrectionTests {
         }
     }
 
-    @Test("in a large cluster, the suspect is among the first to receive the suspicion")
+    @Test("in a large cluster, a node that suspects a member sends the suspicion to that member at once")
     func suspicionInLargeCluster() throws {
         var core = try Self.core(peers: 20)
         var suspects = 0

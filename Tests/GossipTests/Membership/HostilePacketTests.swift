@@ -80,7 +80,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("without a key, an indirect ping is relayed only to a member's address, and with a key to any")
+    @Test("an indirect ping is relayed only to a member's address, unless the cluster has a key")
     func relays() {
         let member = NodeAddress(literal: "10.0.0.2", port: 7_946)!
         let rows: [(name: String, host: String, hasKey: Bool, isPinged: Bool)] = [

@@ -218,7 +218,7 @@ struct MergeTests {
         }
     }
 
-    @Test("an accusation of the highest incarnation leaves room to refute, or is ignored")
+    @Test("an accusation at or near the highest incarnation never raises a node's incarnation above the limit")
     func refuteAtTheTop() {
         for accused in [GossipCore.incarnationMax - 1, GossipCore.incarnationMax, .max] {
             var core = Self.core()

@@ -70,7 +70,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a name that does not resolve is retried")
+    @Test("a gossip seed whose name does not resolve is looked up again within 15 seconds each time")
     func unknown() throws {
         var core = Self.core()
         _ = core.start(now: Self.start)

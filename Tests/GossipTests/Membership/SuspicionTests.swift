@@ -7,7 +7,7 @@ import Testing
 struct SuspicionTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test("an unconfirmed suspicion has the longest timeout, and the expected confirmation gives the shortest")
+    @Test("one confirmation shortens a suspicion's timeout from 6 s to 1.5 s in a LAN cluster of five")
     func confirmation() {
         var suspicion = Suspicion(from: "a", members: 5, profile: .lan, now: self.start)
         #expect(suspicion.deadline(witnesses: 3) - self.start == .milliseconds(6_000))
@@ -16,7 +16,7 @@ struct SuspicionTests {
         #expect(suspicion.deadline(witnesses: 2) - self.start == .milliseconds(1_500))
     }
 
-    @Test("the first accuser does not confirm itself, and nobody confirms twice")
+    @Test("a suspicion counts one confirmation per member, and none from the original accuser")
     func same() {
         var suspicion = Suspicion(from: "a", members: 9, profile: .wan, now: self.start)
         let isOwn = suspicion.confirm(from: "a")
@@ -67,7 +67,7 @@ struct HoldUpTests {
         _ = core.onPacket(PacketCodec.encode(parts, withCRC: false), from: self.address, now: now)
     }
 
-    @Test("a stall postpones earlier suspicions by its length, but not those that begin afterwards")
+    @Test("a node that stalls extends its existing suspicions by the length of the stall, but not newer ones")
     func postponed() throws {
         var core = GossipCore(
             .init(
@@ -202,7 +202,7 @@ struct BroadcastQueueTests {
         }
     }
 
-    @Test("gossip sends membership before intents, and within each the least sent, then longest, then newest")
+    @Test("gossip broadcasts are sent in priority order: membership, then least sent, then longest, then newest")
     func order() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("sent"), self.bytes(30, 0))

@@ -140,7 +140,7 @@ struct AgentIntentTests {
         #expect(Set(node.hear(future).map(\.hex)) == [future])
     }
 
-    @Test("at most 64 intents about unknown nodes are forwarded in a second")
+    @Test("a node forwards at most 64 Serf leave intents about unknown nodes per second")
     func flood() {
         var node = Neighbour()
         let packet = PacketCodec.encode(
@@ -184,7 +184,7 @@ struct AgentConflictTests {
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
     }
 
-    @Test("a node that does not know the name forwards the conflict query without responding")
+    @Test("a node forwards a name conflict query about an unknown node without responding to it")
     func unknownName() {
         var node = Neighbour(agents: [2])
         #expect(Set(node.hear(Captured.claimantQuery).map(\.hex)) == [Captured.claimantQuery])
@@ -198,9 +198,7 @@ struct AgentConflictTests {
         #expect(node.core.phase == .running)
     }
 
-    @Test(
-        "an agent that takes this node's name is reported despite a lower incarnation, but an earlier run is not"
-    )
+    @Test("a Serf agent that takes a node's name is reported as a conflict, but an earlier run of that node is not")
     func rivals() {
         var node = Neighbour("s1", at: 1, agents: [2])
         var previous = Neighbour.alive("s1", at: 8)
@@ -261,7 +259,7 @@ struct AgentConflictTests {
 
 @Suite("Relayed query responses")
 struct AgentRelayTests {
-    @Test("a response that is to be relayed is forwarded unchanged to the query's sender")
+    @Test("a node that is asked to relay a Serf query response forwards it unchanged to the query's sender")
     func relay() throws {
         var node = Neighbour()
         let sent = node.hear(Captured.relay)
@@ -270,7 +268,7 @@ struct AgentRelayTests {
         #expect(try SerfRelay(payload: [UInt8](hex: Captured.relay)).encoded().hex == Captured.relay)
     }
 
-    @Test("the node relays only query responses, and only to members")
+    @Test("a node relays a Serf message only if it is a query response and its target is a member")
     func reflection() throws {
         var node = Neighbour()
         var relay = try SerfRelay(payload: [UInt8](hex: Captured.relay))
@@ -287,7 +285,7 @@ struct AgentRelayTests {
     }
 
     @Test(
-        "the node's own response is also sent through as many relays as the query asks for, up to five",
+        "a node also sends its response to a Serf query through as many relays as the query asks for, up to five",
         arguments: [0, 2, 255]
     )
     func own(factor: UInt8) throws {

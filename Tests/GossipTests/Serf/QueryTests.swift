@@ -120,7 +120,7 @@ struct QueryTests {
         #expect(Self.sent(Self.feed(&closed, Self.message(query))).count == 1)
     }
 
-    @Test("a user event is forwarded once, unchanged")
+    @Test("a node forwards a Serf user event once and unchanged")
     func event() throws {
         let packet = try #require(GoldenPacket.datagrams.first { $0.id == "user-serf-event" })
         let message = try #require(try PacketCodec.decode(packet.bytes).messages.first)
@@ -137,7 +137,7 @@ struct QueryTests {
         #expect(passedOn.contains(other))
     }
 
-    @Test("a query that is too large for a gossip packet is not queued")
+    @Test("a Serf query that is too large for a gossip packet is not forwarded")
     func large() {
         var core = Self.core(packetBytesMax: 1_000)
         let query = Self.query("big", payload: [UInt8](repeating: 1, count: 1_200))
@@ -147,7 +147,7 @@ struct QueryTests {
         #expect(Self.sent(Self.feed(&core, Self.message(fits))).count == 1)
     }
 
-    @Test("at most 64 events or queries are forwarded in a second", arguments: [3, 4])
+    @Test("a node forwards at most 64 Serf events or queries per second", arguments: [3, 4])
     func flood(type: UInt8) {
         var core = Self.core()
         let message = { (id: Int) -> [UInt8] in
@@ -186,7 +186,7 @@ struct QueryTests {
         #expect(sent.count == 2)
     }
 
-    @Test("an intent with an implausible time is ignored, so the node's own clock cannot overflow")
+    @Test("a Serf intent with an implausible Lamport time is ignored, so that the node's clock cannot overflow")
     func madeUpIntents() {
         for time in [UInt64.max, UInt64.max / 2 + 1] {
             var core = Self.core()
@@ -313,7 +313,7 @@ struct QueryTests {
         return outcome
     }
 
-    @Test("every member responds to a query, in small and large clusters", arguments: [2, 5, 16, 40])
+    @Test("every member responds to a Serf query, in small and large clusters", arguments: [2, 5, 16, 40])
     func everyone(count: Int) throws {
         let simulation = Simulation(seed: UInt64(count))
         #expect(simulation.startCluster(count))
@@ -351,7 +351,7 @@ struct QueryTests {
         #expect(Set(outcome.responses.keys) == ["n2"])
     }
 
-    @Test("a query on a node without peers completes with no responses")
+    @Test("a Serf query on a node without peers completes with no responses")
     func alone() throws {
         let simulation = Simulation(seed: 1)
         simulation.add("n1", at: 1)
@@ -359,7 +359,7 @@ struct QueryTests {
         #expect(outcome.responses.isEmpty && outcome.unresponsive.isEmpty)
     }
 
-    @Test("a query on a node that is leaving completes at once")
+    @Test("a Serf query on a node that is leaving completes at once")
     func leaving() throws {
         var core = Self.core(hasKeys: true)
         let now = core.now

@@ -66,7 +66,7 @@ struct SerfQueryTests {
         #expect(operation.queryName == query.name)
     }
 
-    @Test("a key query names its operation and its key")
+    @Test("the operation and the key are decoded from each captured Serf key query")
     func operations() throws {
         let read = { (hex: String) in try KeyOperation(query: SerfQuery(payload: [UInt8](hex: hex))) }
         #expect(try read(CapturedKeys.listQuery) == .list)

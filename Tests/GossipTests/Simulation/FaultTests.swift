@@ -177,7 +177,7 @@ struct FaultTests {
     }
 
     @Test(
-        "starved nodes declare nobody dead, and are not declared dead",
+        "nodes that are starved of CPU time declare no member dead, and are not declared dead themselves",
         arguments: TestEnvironment.scaled([5], full: [5, 20])
     )
     func starvedAccusers(size: Int) {
@@ -242,7 +242,7 @@ struct FaultTests {
         #expect(suspicions > 0)
     }
 
-    @Test("with a tenth of the packets lost a leave is known to all within a second", arguments: [20, 99])
+    @Test("with 10% packet loss, every node learns within a second that a member has left", arguments: [20, 99])
     func leaveWithLoss(size: Int) {
         for seed in Seeds.first(20) {
             let simulation = Simulation(seed: seed)

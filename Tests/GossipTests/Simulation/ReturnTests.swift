@@ -130,7 +130,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("a node with another name at a remembered member's address is not joined")
+    @Test("a node does not join a differently named node that now has the address of a remembered member")
     func outsiders() {
         let simulation = Simulation(seed: 1)
         simulation.settledCluster(2)

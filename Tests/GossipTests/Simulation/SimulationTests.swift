@@ -74,7 +74,10 @@ struct SimulationTests {
         }
     }
 
-    @Test("a restart with a new address replaces the old entry at once", arguments: [3, 8, 16])
+    @Test(
+        "a node that restarts at a new address replaces its old member entry within two seconds",
+        arguments: [3, 8, 16]
+    )
     func restart(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -91,7 +94,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a restart at the same address replaces the old entry at once, even with the clock set back")
+    @Test("a node that restarts at the same address replaces its old member entry, even with its clock set back")
     func restartClockBack() {
         for seed in Self.seeds {
             let epoch = seed % 2 * 2
@@ -173,7 +176,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a leave is seen as left by everyone within half a second")
+    @Test("every node learns within half a second that a member has left gracefully")
     func leave() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)

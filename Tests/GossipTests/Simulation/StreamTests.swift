@@ -112,7 +112,7 @@ struct StreamTests {
         #expect(test.taken == 0)
     }
 
-    @Test("a restarted process resets the connections of its predecessor")
+    @Test("a simulated stream fails if its acceptor restarts before the request arrives")
     func reborn() {
         self.run(to: 15)
         self.partition()
@@ -126,7 +126,7 @@ struct StreamTests {
         #expect(self.failed == 1 && self.taken == 0 && second.core.statistics.exchanges == 0)
     }
 
-    @Test("a host that has vanished retransmits nothing")
+    @Test("a simulated stream does not retransmit a lost request after the initiator's host has crashed")
     func vanished() {
         self.run(to: 15)
         self.partition()
@@ -137,7 +137,7 @@ struct StreamTests {
         #expect(self.taken == 0)
     }
 
-    @Test("a stalled node sends its request when it resumes")
+    @Test("a simulated stream sends its request only when its stalled initiator resumes")
     func heldUp() {
         self.run(to: 5)
         self.simulation.pause(self.initiator, for: .milliseconds(1_000))

@@ -72,7 +72,7 @@ struct GossipNodeTests {
         for node in nodes[0...1] { await node.node.shutdown() }
     }
 
-    @Test("a false proof of death is refuted")
+    @Test("a live node that is falsely reported as proven dead becomes alive again on every node")
     func refute() async throws {
         let nodes = try await self.startCluster(3)
         nodes[0].node.confirmDead(name: "n3", bootEpoch: nil)
@@ -166,7 +166,7 @@ struct GossipNodeTests {
         for node in [early, late] { await node.node.shutdown() }
     }
 
-    @Test("a seed by name is looked up, and all its addresses are used")
+    @Test("a node joins a seed that is given by host name, and advertises the address that routes to it")
     func seedByName() async throws {
         let first = try await TestNode.start("a", bind: "127.0.0.1")
         let second = try await TestNode.start(
@@ -198,7 +198,7 @@ struct GossipNodeTests {
         #expect(await node.members().isEmpty)
     }
 
-    @Test("new tags reach the other nodes, and oversized tags are refused")
+    @Test("a node's changed gossip tags reach the other nodes, and oversized tags are refused")
     func tags() async throws {
         let nodes = try await self.startCluster(2)
         try await nodes[0].node.setTags(["draining": "yes"])
@@ -209,7 +209,7 @@ struct GossipNodeTests {
         for node in nodes { await node.node.shutdown() }
     }
 
-    @Test("a port that is in use gives an error that names it")
+    @Test("starting gossip on a port that is in use fails with an error that names the port")
     func portInUse() async throws {
         let first = try await TestNode.start("a")
         let port = first.node.boundPort
@@ -219,7 +219,7 @@ struct GossipNodeTests {
         await first.node.shutdown()
     }
 
-    @Test("a UDP socket that was closed by an error is opened again")
+    @Test("a gossip node reopens its UDP socket after an error has closed it")
     func reopen() async throws {
         let nodes = try await self.startCluster(2, profile: .lan)
         await nodes[1].node.breakDatagrams()

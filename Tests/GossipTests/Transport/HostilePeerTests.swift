@@ -16,7 +16,7 @@ struct HostilePeerTests {
     }
 
     @Test(
-        "one address cannot exhaust the streams and keep other nodes from joining, with or without a key",
+        "one address that opens many gossip connections cannot keep other nodes from joining",
         arguments: [false, true]
     )
     func streams(isEncrypted: Bool) async throws {
@@ -51,7 +51,7 @@ struct HostilePeerTests {
         for node in [inside, late] { await node.node.shutdown() }
     }
 
-    @Test("a replayed packet is dropped and counted, and gets no response")
+    @Test("a replayed encrypted gossip packet is dropped and counted, and gets no response")
     func replay() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.31", keyRing: Self.ring)
         let outsider = try await Outsider.bind("127.0.5.32")
@@ -68,7 +68,7 @@ struct HostilePeerTests {
         await node.node.shutdown()
     }
 
-    @Test("a non-member never gets a response larger than its packet")
+    @Test("a gossip node never sends a non-member a response that is larger than the request")
     func amplification() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.41")
         let outsider = try await Outsider.bind("127.0.5.42")

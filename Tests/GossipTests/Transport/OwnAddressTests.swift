@@ -103,7 +103,7 @@ struct OwnAddressTests {
         #expect(warning("203.0.113.5", bind: "10.0.0.1") == .publicWithoutKey)
     }
 
-    @Test("a seed's addresses are used only if the gossip socket can reach their family, and none is an error")
+    @Test("a seed's addresses are filtered to the gossip socket's IP family, and it is an error if none remains")
     func usable() {
         let mixed = ["10.0.0.1", "fd00::1", "10.0.0.2"].map(Self.address)
         #expect(Self.address("0.0.0.0").usable(of: .success(mixed)) == .success([mixed[0], mixed[2]]))

@@ -108,7 +108,7 @@ struct SecureClusterTests {
         await node.node.shutdown()
     }
 
-    @Test("keys are added, made primary and removed at run time without losing a member")
+    @Test("gossip keys can be rotated at run time without any member being declared dead")
     func rotation() async throws {
         var nodes: [TestNode] = []
         for index in 1...3 {

@@ -8,7 +8,7 @@ import Testing
 /// Tests a real agent from Debian's `serf` package in one cluster with Dunlin nodes.
 @Suite("With a Serf agent", .serialized, .enabled(if: SerfAgent.isExpected, "serf is not installed: apt install serf"))
 struct SerfAgentTests {
-    @Test("an agent joins Dunlin nodes, and each side sees the other's tags and leaves")
+    @Test("a Serf agent joins Dunlin nodes, and each side sees the other's tags and graceful departures")
     func agent() async throws {
         let first = try await TestNode.start(
             "d1",

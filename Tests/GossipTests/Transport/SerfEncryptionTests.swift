@@ -24,7 +24,7 @@ struct SerfEncryptionTests {
     }
 
     @Test(
-        "with encryption, the agent and Dunlin nodes list each other, and see leaves and deaths",
+        "with encryption, a Serf agent and Dunlin nodes list each other and detect departures and deaths",
         arguments: TestEnvironment.scaled([32], full: [16, 24, 32])
     )
     func agent(keyBytes: Int) async throws {
@@ -62,7 +62,7 @@ struct SerfEncryptionTests {
         await first.node.shutdown()
     }
 
-    @Test("keys are changed under traffic, and neither side loses the other")
+    @Test("a Serf agent and Dunlin nodes keep exchanging updates while their gossip key is rotated")
     func rotation() async throws {
         let (old, new) = (KeyRing.Key.random(), KeyRing.Key.random())
         var both = KeyRing(old)

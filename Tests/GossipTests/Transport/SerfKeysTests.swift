@@ -21,7 +21,7 @@ struct SerfKeysTests {
         return report
     }
 
-    @Test("either side can add a key, make it primary and remove it everywhere, and all lists agree")
+    @Test("both a Serf agent and a Dunlin node can rotate the gossip key of the whole cluster")
     func rotation() async throws {
         let (old, new) = (KeyRing.Key.random(), KeyRing.Key.random())
         let agent = try SerfAgent(name: "s1", host: "127.0.3.60", key: old)
@@ -72,7 +72,7 @@ struct SerfKeysTests {
         for node in [first, second] { await node.node.shutdown() }
     }
 
-    @Test("without encryption, key commands from either side are refused, and events and queries do no harm")
+    @Test("without encryption, key commands fail on both a Serf agent and a Dunlin node, but Serf queries still work")
     func plaintext() async throws {
         let agent = try SerfAgent(name: "s1", host: "127.0.3.70")
         defer { agent.kill() }

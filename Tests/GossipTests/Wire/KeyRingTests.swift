@@ -77,7 +77,7 @@ struct KeyRingTests {
         #expect(!"\(error)".contains("secret"))
     }
 
-    @Test("a new key has 32 random bytes")
+    @Test("a generated cluster key has 32 bytes and differs from the previous one")
     func random() throws {
         let (first, second) = (KeyRing.Key.random(), KeyRing.Key.random())
         #expect(first != second)
@@ -85,7 +85,7 @@ struct KeyRingTests {
         #expect(KeyRing.Key(base64: first.base64) == first)
     }
 
-    @Test("no description of a ring or a node's settings shows a key")
+    @Test("printing or dumping a cluster key, a key ring or the encryption settings does not reveal the key")
     func descriptions() throws {
         let key = try #require(KeyRing.Key(bytes: Array("0123456789abcdef".utf8)))
         let sealing = Sealing(label: [], ring: KeyRing(key))

@@ -68,7 +68,7 @@ struct SealingTests {
         }
     }
 
-    @Test("a stream with any bit flipped yields no message", arguments: GoldenPacket.sealedStreams)
+    @Test("an encrypted gossip stream with a flipped bit yields no message", arguments: GoldenPacket.sealedStreams)
     func flippedStream(packet: GoldenPacket) {
         guard packet.isEncrypted || packet.sealing.ring != nil else { return }
         let version = (packet.isLabelled ? packet.sealing.label.count + 2 : 0) + Sealing.frameHeaderBytes
@@ -155,7 +155,10 @@ struct SealingTests {
         #expect(try #require(sizes.max()) > 1_200)
     }
 
-    @Test("every truncation of an encrypted packet is refused", arguments: GoldenPacket.sealedDatagrams)
+    @Test(
+        "an encrypted gossip packet that is truncated at any length is refused",
+        arguments: GoldenPacket.sealedDatagrams
+    )
     func truncated(packet: GoldenPacket) {
         guard packet.sealing.ring != nil else { return }
         for count in packet.bytes.indices {
@@ -163,7 +166,7 @@ struct SealingTests {
         }
     }
 
-    @Test("bytes after an encrypted stream's frame do not become part of it")
+    @Test("plaintext that is appended to an encrypted gossip stream cannot complete its message")
     func injected() throws {
         var generator = SeededGenerator(seed: 2)
         let kind = Sealing(ring: Self.ring)

@@ -93,7 +93,11 @@ struct CheckerTests {
         #expect(simulation.findings.isEmpty == hasMigrated)
     }
 
-    @Test("only a shared subscription's QoS 0 message may overtake a will", arguments: [false, true], [false, true])
+    @Test(
+        "the checker lets a message overtake a will only if it has QoS 0 and goes to a shared subscription",
+        arguments: [false, true],
+        [false, true]
+    )
     func overtakenWill(isShared: Bool, isAtMostOnce: Bool) throws {
         let simulation = try self.simulation(qos: isAtMostOnce ? .atMostOnce : .atLeastOnce)
         simulation.ledger.clients[1].visits[0].connectedAt = simulation.time.now
@@ -125,7 +129,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "an abandoned CONNECT explains a second will only across a partition with a promoted replica",
+        "the checker tolerates a second will after an abandoned CONNECT only in a partition with a promoted replica",
         arguments: ["presumed", "connected", "linked", "not promoted", "no will"]
     )
     func presumedWill(variant: String) throws {
@@ -187,7 +191,7 @@ struct CheckerTests {
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
     }
 
-    @Test("each retransmission by a publisher permits one more QoS 1 delivery")
+    @Test("the checker tolerates one more QoS 1 delivery for each retransmission by the publisher")
     func publisherRetransmission() throws {
         let simulation = try self.simulation(qos: .atLeastOnce)
         simulation.ledger.onResent(0, at: simulation.time.now)
@@ -195,7 +199,10 @@ struct CheckerTests {
         #expect(simulation.findings.map(\.cause) == [.retransmitted, .resent])
     }
 
-    @Test("a delivery is a retransmission only if its PUBACK was missing", arguments: [false, true])
+    @Test(
+        "the checker counts a repeated delivery as a retransmission only if the client had sent no PUBACK",
+        arguments: [false, true]
+    )
     func brokerRetransmission(isAcknowledged: Bool) throws {
         let simulation = try self.simulation(qos: .atLeastOnce)
         var receipt = self.receive(0, in: simulation)
@@ -225,7 +232,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "after a session is lost with its node, a resumed older one may miss only messages of nodes unaware of it",
+        "the checker excuses a message that an older resumed session missed only if its node was unaware of it",
         arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
     )
     func olderSession(variant: String) throws {

@@ -2,7 +2,7 @@ import Testing
 
 @Suite("Link jobs in a simulated cluster")
 struct OffloadTests {
-    @Test("nodes with several shards give jobs to their other loops")
+    @Test("simulated nodes with several shards offload link jobs to their other event loops")
     func jobsLeaveTheLinkLoop() throws {
         // With a seed that is a multiple of 3, even a single message is matched in advance.
         let simulation = try ClusterSimulation(seed: 3, profile: .links, shards: 3)

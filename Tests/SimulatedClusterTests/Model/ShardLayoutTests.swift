@@ -43,7 +43,7 @@ struct ShardLayoutTests {
         #expect(seen == [false, true, false])
     }
 
-    @Test("all shards pause and die with their process")
+    @Test("all event loops of a simulated process pause and die together")
     func loopsFailTogether() {
         let loops = self.makeLoops()
         loops[0].pausedUntil = 7

@@ -67,7 +67,7 @@ struct OffloadedLinkTests {
         }
     }
 
-    @Test("messages and control messages arrive once and in order across resets")
+    @Test("a link that uses worker loops delivers messages and control messages once and in order across resets")
     func resets() async throws {
         let pair = try await Pair()
         var next: UInt64 = 1

@@ -10,7 +10,7 @@ struct DepartedSharesTests {
     }
 
     @Test(
-        "a departed share group keeps its route only if it is persistent and a subscription table is stale",
+        "a share group keeps its route after its last member leaves only if it is persistent and a table is stale",
         arguments: [false, true]
     )
     func withdrawal(isStale: Bool) {

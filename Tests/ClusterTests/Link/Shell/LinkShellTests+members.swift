@@ -33,7 +33,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that has left or is proven dead is lost at once, but an unreachable one is not")
+    @Test("a member is reported as lost at once if it has left or is proven dead, but not if it is only unreachable")
     func losesMembers() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
@@ -77,7 +77,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that is declared dead is gone at once when its link breaks, or if it has none")
+    @Test("a member that is declared dead is removed as a peer as soon as it has no working link")
     func enforcesDeath() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)

@@ -12,7 +12,7 @@ extension LinkShellTests {
         for _ in 0..<100 { hub.send(control: body, to: "b", flushes: false) }
     }
 
-    @Test("a burst of control messages is processed in turns, and other work runs in between")
+    @Test("a link processes a burst of control messages a few at a time, so that other work runs in between")
     func intakeTurns() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -66,7 +66,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("control messages that share a write go out without waiting for a heartbeat")
+    @Test("control messages that are queued without a flush are still sent without waiting for a heartbeat")
     func sharedWrite() async throws {
         let (a, b, proxy) = try await self.pair { $0.heartbeatInterval = .hours(1) }
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })

@@ -24,7 +24,7 @@ struct LinkShellTests {
     }
 
     @Test(
-        "records arrive once and in order across repeated link resets",
+        "QoS 1 and 2 messages arrive once and in order across repeated link resets, with or without compression",
         arguments: [1 as Int32, nil]
     )
     func resets(level: Int32?) async throws {
@@ -58,7 +58,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("messages arrive once and are acknowledged only when stored, even if the link breaks meanwhile")
+    @Test("a peer acknowledges messages only after storing them, and gets them once even if the link breaks meanwhile")
     func storing() async throws {
         let (a, b, proxy) = try await self.pair()
         try await b.run { node, _ in node.storesLater = true }
@@ -80,7 +80,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("control messages arrive once and keep their position among the records across link resets")
+    @Test("control messages arrive once and keep their position among published messages across link resets")
     func controls() async throws {
         let (a, b, proxy) = try await self.pair()
         let rounds = 400
@@ -469,7 +469,7 @@ struct LinkShellTests {
     }
 
     @Test(
-        "a connection that speaks another protocol is closed",
+        "the link port closes a connection that speaks HTTP or MQTT",
         arguments: ["GET / HTTP/1.1\r\n\r\n", "\u{10}\u{0C}\u{0}\u{4}MQTT\u{4}\u{2}\u{0}\u{3C}\u{0}\u{0}"]
     )
     func foreignProtocol(bytes: String) async throws {

@@ -129,7 +129,7 @@ struct BypassTests {
     }
 
     @Test(
-        "a client whose session may be on the frozen peer waits",
+        "a connecting client waits for a frozen peer that may have its session",
         arguments: ["s", "2abcdefghijkl-7", "$bridge/x"],
         [false, true]
     )
@@ -152,7 +152,7 @@ struct BypassTests {
         #expect(nodes.isAccepted(migrated))
     }
 
-    @Test("an older claim of the frozen peer is refused when it resumes")
+    @Test("when a frozen peer resumes, its session claim is refused if a newer claim has bypassed it")
     func crossedClaims() {
         let nodes = Nodes()
         nodes.freezeC()

@@ -177,7 +177,10 @@ struct PagingTests {
         node.expect(.finish(1, sources: ["a"], nil))
     }
 
-    @Test("a stalled or withdrawn transfer never gives the client an empty session", arguments: 1...8)
+    @Test(
+        "a stalled or withdrawn queue transfer fails the claim instead of giving the client an empty session",
+        arguments: 1...8
+    )
     func interruption(step: Int) {
         var stalled = PagingNode()
         stalled.play(0...step)
@@ -227,7 +230,7 @@ struct PagingTests {
         #expect(source.core.migratingCount == 1 && destination.core.migratingCount == 1)
     }
 
-    @Test("keep-alives from a queue transfer without a client keep its source and a deferred claim waiting")
+    @Test("keep-alives during a queue transfer prevent both its source and a waiting claim from timing out")
     func heldClaim() {
         var source = self.source(isTransfer: true)
         var third = PagingNode()
@@ -246,7 +249,10 @@ struct PagingTests {
         source.expect(.takeBack(self.key))
     }
 
-    @Test("a claim is renewed while the source waits for a failed destination's replica", arguments: [true, false])
+    @Test(
+        "a migration's source reports progress to a queued claim while it waits for a failed destination's replica",
+        arguments: [true, false]
+    )
     func claimBehindFailedDestination(arrivesFirst: Bool) {
         var node = PagingNode()
         node.receiveClaim(epoch: 8, from: "a")

@@ -45,7 +45,10 @@ struct DetachedReplicaTests {
         }
     }
 
-    @Test("a later replica supersedes an earlier one unless that was promoted", arguments: [false, true])
+    @Test(
+        "at startup, a replica from a later boot epoch supersedes an earlier one, unless that was promoted",
+        arguments: [false, true]
+    )
     func group(wasPromoted: Bool) async throws {
         try await TemporaryDirectory.with { (root: String) async throws -> Void in
             _ = try await self.replica(epoch: 7, wasPromoted: wasPromoted, in: root)
