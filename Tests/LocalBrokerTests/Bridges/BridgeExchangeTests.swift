@@ -89,7 +89,7 @@ struct BridgeExchangeTests {
         }
     }
 
-    @Test("stored pending PUBRELs are replicated, and are deleted unless they belong to a session")
+    @Test("a bridge's stored pending PUBRELs are restored to their session, and invalid or orphaned ones are not")
     func storedReleases() {
         var stored = StoredReleases()
         for name in ["pubrel/1/5", "pubrel/1/0", "pubrel/2/5", "pubrel/3/5"] {

@@ -358,7 +358,7 @@ struct BridgeSessionTests {
         #expect(log.inFlight == 2)
     }
 
-    @Test("publishers wait for a slow disk, but not for one that makes no progress")
+    @Test("a backlog of unstored messages applies backpressure to publishers, unless the disk makes no progress")
     func unstoredBacklog() {
         var backlog = UnstoredBacklog()
         let now = NIODeadline.uptimeNanoseconds(1)

@@ -56,7 +56,7 @@ struct ChangeLogPolicyTests {
         #expect(policy.estimate(medium) != nil)
     }
 
-    @Test("a volume that is low on space has no log, and unapplied changes count as used space")
+    @Test("a volume that is low on space gets no change log")
     func space() {
         #expect(DiskSpace(total: 4 << 20, free: 4 << 20).changeLogCapacity == 0)
         #expect(DiskSpace(total: 1 << 30, free: 60 << 20).changeLogCapacity == 0)

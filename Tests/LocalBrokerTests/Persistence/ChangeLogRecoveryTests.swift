@@ -247,7 +247,10 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a backup includes the log, and ignores a leftover log when it is restored", arguments: [false, true])
+    @Test(
+        "a backup includes the writes in the change log, and its restore ignores a leftover change log",
+        arguments: [false, true]
+    )
     func backup(isCrashed: Bool) async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -286,7 +289,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a database of format 2 is readable without a migration, and its header shows a migration at once")
+    @Test("opening a database of format 2 keeps its rows and updates the version in the file header at once")
     func migration() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")

@@ -195,7 +195,7 @@ struct CommitWindowTests {
         #expect(outcome.commits < 32 * rate / 15)
     }
 
-    @Test("peers are told of publishers that wait for acknowledgements only if they are local, and once per report")
+    @Test("a publisher that waits for each acknowledgement is reported to peers once, and only if it is local")
     func announcements() {
         let reports = WaitingPublishers()
         var announced = NIODeadline.distantPast

@@ -70,7 +70,7 @@ struct DeepQueueStorageTests {
         }
     }
 
-    @Test("a promoted replica logs its writes, except for deletions of messages")
+    @Test("a promoted replica writes to its change log, but deletes messages directly in the database")
     func promotedReplicaLogs() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.openShrinkable(directory: directory)

@@ -8,7 +8,7 @@ import Testing
 struct DeferralPolicyTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("while a publisher waits for acknowledgements, writes are deferred only for nearby subscribers")
+    @Test("while a publisher waits for acknowledgements, writes are deferred only for low-latency subscribers")
     func waitingPublisher() {
         var policy = DeferralPolicy()
         policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
@@ -63,7 +63,7 @@ struct DeferralPolicyTests {
         #expect(estimate.value > DeferralPolicy.roundTripMax)
     }
 
-    @Test("one timer covers many deferred deliveries, and deferral continues after late ones")
+    @Test("deliveries with deferred writes are stored once they are overdue, and later ones are deferred again")
     func timer() {
         var deferred = DeferredDeliveries<Int>()
         for message: UInt64 in 1...20 { _ = deferred.add(.test(message: message)) { _ in } }

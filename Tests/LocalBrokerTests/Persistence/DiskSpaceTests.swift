@@ -59,7 +59,7 @@ struct DiskSpaceTests {
         #expect(!budget.isFull)
     }
 
-    @Test("when the disk reserve separates deletions from other changes, deliveries precede their message")
+    @Test("when deletions are written separately on a full disk, a delivery is deleted before its message")
     func deletionOrder() {
         let message = StorageChange.delete(.message(1))
         let delivery = StorageChange.delete(.delivery(session: 1, message: 1))

@@ -70,7 +70,7 @@ struct RecentArrivalsTests {
         #expect((owners.count == 100 + Int(sessions)) == (sessions <= 62))
     }
 
-    @Test("shared storage numbers are forgotten when no more sessions arrive, and are not reused")
+    @Test("the storage numbers that migrated sessions share are forgotten once no more sessions arrive")
     func forgetting() {
         var node = Destination()
         let before = node.receive([1, 2, 3]) + node.receive([1, 9, 2])

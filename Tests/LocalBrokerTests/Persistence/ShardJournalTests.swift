@@ -132,7 +132,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("writes stay deferred for fast subscribers while a peer's acknowledgement waits for a slow one's message")
+    @Test("a slow subscriber's delivery is stored, but those that a fast one has already acknowledged are not")
     func mixed() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "fast"] { driver.receive(for: name) }

@@ -32,7 +32,7 @@ struct StorageWriterTests {
     }
 
     @Test(
-        "a failed write is reported to its ticket as a failure, and is retried",
+        "the storage writer reports a failed write to its submitter, and retries it until it succeeds",
         arguments: [StorageError.full(reason: "test"), .failed(reason: "test")]
     )
     func failure(error: StorageError) async throws {

@@ -362,7 +362,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a session that moves between shards loses nothing")
+    @Test("a session that moves between shards has all its queued messages, in order, after a restart")
     func moving() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

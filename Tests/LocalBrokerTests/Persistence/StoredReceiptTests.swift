@@ -34,7 +34,7 @@ struct StoredReceiptTests {
 
     private func acknowledgement(_ packetID: UInt16) -> Packet { .ack(Ack(.pubRec, packetID: packetID)) }
 
-    @Test("a resent message that peers had not confirmed goes to them again, but not to local subscribers")
+    @Test("a QoS 2 message resent after a restart goes again to peers that had not confirmed it, but not to clients")
     func unconfirmed() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -116,7 +116,7 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("a resent message goes again to remote share groups, and as retained only if it is still current")
+    @Test("a retained QoS 2 message resent after a restart goes to peers as retained only if it is still current")
     func retained() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()

@@ -34,7 +34,7 @@ struct WriteScheduleTests {
         #expect(schedule.take(now: self.time(203)).count == 3)
     }
 
-    @Test("a lazy write is not postponed if it reaches the size limit or postponing is off")
+    @Test("low-priority storage changes are written at once if they reach the count limit or postponing is off")
     func limits() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy, count: WriteDelay.countMax), now: self.time(1)) == .distantPast)

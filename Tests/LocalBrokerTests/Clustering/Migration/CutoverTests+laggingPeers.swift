@@ -88,7 +88,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("a residual backlog that arrives during the migration precedes messages after the markers")
+    @Test("a lagging peer's backlog that arrives during a migration is delivered before that peer's newer messages")
     func earlyResidual() async throws {
         try await TestBroker.run { broker in
             let laggingPeer = try await broker.attachPeer("c")
@@ -142,7 +142,7 @@ extension CutoverTests {
         return (client, laggingPeer)
     }
 
-    @Test("a migrated session ignores a lagging peer until its backlog has arrived, even across shards")
+    @Test("a migrated session accepts a lagging peer's messages only after the source has forwarded their backlog")
     func leavesOut() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()
@@ -179,7 +179,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("a residual backlog for a session that has migrated again is forwarded, even if requested at once")
+    @Test("a lagging peer's backlog is passed on if its session has already migrated to yet another node")
     func residualFollows() async throws {
         try await TestBroker.run { broker in
             _ = try await self.arrived(at: broker, Claims())

@@ -6,7 +6,10 @@ import Testing
 @testable import LocalBroker
 
 extension CutoverTests {
-    @Test("a stored provisional mark records whether it belongs to a residual queue", arguments: [false, true])
+    @Test(
+        "the stored flag that marks a provisional session as a residual queue is read back unchanged",
+        arguments: [false, true]
+    )
     func residualQueueMark(isResidualQueue: Bool) {
         let client = ClientID(text: "s")
         let mark = ProvisionalSession(original: SessionHome(node: 1, number: 2), isResidualQueue: isResidualQueue)

@@ -65,7 +65,7 @@ struct CutoverTests {
         return payloads
     }
 
-    @Test("a fenced session is disconnected, and captures each node's messages up to that node's marker")
+    @Test("a migration disconnects the client and captures each node's messages up to that node's marker")
     func departs() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -102,7 +102,7 @@ struct QueuePagingTests {
         }
     }
 
-    @Test("a message that is redirected between the arrival of a copy and its merge reaches the session once")
+    @Test("a message that is redirected while two copies of a session are being merged is delivered once")
     func redirectionDuringMerge() async throws {
         try await TestBroker.run { source async throws in
             try await TestBroker.run { target async throws in

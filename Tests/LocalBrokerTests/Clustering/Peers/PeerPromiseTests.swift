@@ -45,7 +45,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("an acknowledgement waits for earlier ones, but not for peers without a persistent subscriber")
+    @Test("PUBACKs are sent in order, and do not wait for a peer that has no persistent subscriber")
     func order() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)

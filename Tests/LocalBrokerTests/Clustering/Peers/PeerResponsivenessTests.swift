@@ -9,7 +9,7 @@ struct PeerResponsivenessTests {
 
     private func time(_ seconds: Int64) -> NIODeadline { .uptimeNanoseconds(0) + .seconds(seconds) }
 
-    @Test("a peer that stops confirming is overdue until it has caught up, and then gets a short timeout for a while")
+    @Test("a peer that stops confirming messages counts as overdue until it has confirmed all of them")
     func stall() {
         var peer = PeerResponsiveness()
         for second: Int64 in 0...5 {

@@ -50,7 +50,7 @@ struct PeerTests {
         }
     }
 
-    @Test("retained messages are queued for an absent peer only if it has a persistent subscriber for them")
+    @Test("a retained message is queued for an offline peer only if that peer has a persistent subscriber for it")
     func retainedForOfflineClients() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -123,7 +123,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a congested link applies backpressure to retained publishers even without subscribers, but not others")
+    @Test("a congested cluster link applies backpressure to a retained message's publisher even without subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let peer = try await broker.attachPeer("b")

@@ -80,7 +80,7 @@ struct RoutedBatchTests {
     }
 
     @Test(
-        "clients receive the same messages whether a batch is matched in advance or on the link loop",
+        "clients receive the same messages whether or not a peer's batch is matched to subscriptions in advance",
         arguments: 1...TestEnvironment.scaled(2, full: 20)
     )
     func sameDeliveries(seed: Int) async throws {

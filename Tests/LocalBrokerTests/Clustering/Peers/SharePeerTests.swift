@@ -56,7 +56,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "a peer gets one ordinary record and one for all its share groups, each at its own QoS, retained or not",
+        "a peer gets a message once for its ordinary subscribers and once for all its share groups together",
         arguments: [false, true]
     )
     func groupsAndOrdinary(retain: Bool) async throws {
@@ -76,7 +76,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("a peer's message goes once to each group that it names, or else to ordinary subscribers")
+    @Test("a peer's message for a share group reaches exactly one member and no ordinary subscriber")
     func fromPeer() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -214,7 +214,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "a share group prefers a local offline member, and a peer's persistent one delays the acknowledgement",
+        "if all members of a share group are offline, a message goes to a peer's member only if none is local",
         arguments: [true, false]
     )
     func offline(isPersistent: Bool) async throws {

@@ -73,7 +73,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "a stalled peer is no longer awaited only if a separate node has confirmed the message",
+        "an acknowledgement stops waiting for a stalled peer only if a separate node has confirmed the message",
         arguments: [false, true],
         [false, true]
     )

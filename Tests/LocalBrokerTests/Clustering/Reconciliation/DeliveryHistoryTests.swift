@@ -14,7 +14,7 @@ struct DeliveryHistoryTests {
 
     private func id(_ sequence: UInt64) -> MessageID { MessageID(stream: 1, sequence: sequence) }
 
-    @Test("sessions' recent acknowledgements stay separate when their ring buffer wraps, and expire when aged twice")
+    @Test("each session reads only its own recent acknowledgements after their shared ring buffer wraps")
     func ring() {
         var ring = RecentAcknowledgements()
         let overwritten: UInt64 = ring.append(self.id(0), after: 0)

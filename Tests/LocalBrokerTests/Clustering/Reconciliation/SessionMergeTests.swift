@@ -40,7 +40,7 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
-    @Test("a subscription that a merge adds counts as having received only QoS 2 messages since its copy arrived")
+    @Test("a subscription added by a session merge does not count as having received messages from before it began")
     func subscriptionStarts() {
         let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
         let added = FilterKey(Array("b".utf8))
@@ -144,7 +144,7 @@ struct SessionMergeTests {
     private func packetIDs(_ log: SessionQueue) -> [UInt16] { log.entries.map(\.packetID) }
 
     @Test(
-        "an unfinished QoS 2 delivery keeps its identifier, unless the merged session could use that too",
+        "a session merge keeps the packet identifier of a QoS 2 message in flight unless it could collide",
         arguments: [(UInt16(5_000), false, true), (100, false, false), (5_000, true, false)]
     )
     func carriedIdentifiers(last: UInt16, isBridge: Bool, isCarried: Bool) {
@@ -174,7 +174,7 @@ struct SessionMergeTests {
         #expect(own.carriedIdentifiers.all == [1] && own.owedReleases.all == [])
     }
 
-    @Test("a sent QoS 2 message keeps its identifier through two merges, and another with that one is renumbered")
+    @Test("a QoS 2 message in flight keeps its packet identifier through two session merges")
     func carriedTwice() {
         var sent = self.state([1], qos: .exactlyOnce)
         var rival = self.state([2], qos: .exactlyOnce)
@@ -204,7 +204,7 @@ struct SessionMergeTests {
 
     // MARK: Ledgers
 
-    @Test("a session's ledger is bounded, keeps its first and last nodes, and ignores an older copy's unsubscriptions")
+    @Test("a session's ledger records at most 32 nodes and 256 unsubscribed filters")
     func bounds() {
         var older = SessionLedger()
         for number in UInt64(1)...300 {
@@ -305,7 +305,7 @@ struct SessionMergeTests {
 
     // MARK: Original sessions
 
-    @Test("an original session is reported as ended even if its node is dead, until that record expires")
+    @Test("a provisional session's original that has ended is reported as ended even if its node is dead")
     func originals() {
         var here = OriginalSessions()
         var peer = OriginalSessions()

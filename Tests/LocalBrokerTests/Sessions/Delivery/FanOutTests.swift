@@ -39,7 +39,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("the fan-out threshold drops while a client is stuck, and recovers afterwards")
+    @Test("the number of receivers served without queuing a fan-out drops when a client is stuck, then recovers")
     func atOnce() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)
@@ -141,7 +141,7 @@ struct FanOutTests {
     }
 
     @Test(
-        "messages are batched only if none must be stored, since each is stored once for all receivers",
+        "fan-out messages are not batched if one of their receivers has a persistent session",
         arguments: [false, true]
     )
     func stored(isPersistent: Bool) async throws {

@@ -88,7 +88,7 @@ struct MessageOriginTests {
         #expect(number(7, after: 0, 6) == 0)
     }
 
-    @Test("each session of a failed node knows in which batch its client's identifiers were freed")
+    @Test("after a failover, a resent QoS 2 message is matched to the last replication batch that freed its ID")
     func freed() {
         var freed = FreedIdentifiers(after: 3)
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
@@ -115,7 +115,7 @@ struct MessageOriginTests {
         #expect(other.retransmittedMessage(7) == .init(node: 77, batch: 3, isReplicated: false))
     }
 
-    @Test("a session keeps only the latest freed identifiers, and assumes nothing from before the replica began")
+    @Test("a replica remembers only the last 1,000 QoS 2 packet identifiers that a session has freed")
     func manyFreed() {
         var freed = FreedIdentifiers(after: 0)
         for packetID in 1...UInt16(3_000) {
@@ -183,7 +183,10 @@ struct MessageOriginTests {
         }
     }
 
-    @Test("a later subscription does not repeat a message that the session has had", arguments: ["t", "#", "other"])
+    @Test(
+        "a QoS 2 message resent through another node is not duplicated if the subscriber has subscribed again",
+        arguments: ["t", "#", "other"]
+    )
     func subscribesAgain(filter: String) async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("a")

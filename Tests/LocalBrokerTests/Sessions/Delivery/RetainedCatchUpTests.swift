@@ -121,7 +121,7 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("after an older value is delivered, the newer retained value is delivered again once")
+    @Test("a subscriber that gets an outdated value after the current retained one gets the current one again, once")
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)
@@ -131,7 +131,10 @@ struct RetainedCatchUpTests {
         try bench.expect(["old", "new"], afterSeconds: 3)
     }
 
-    @Test("a false will is revoked only for subscribers that have received it", arguments: [false, true])
+    @Test(
+        "the deletion of a wrongly presumed retained will is sent only to subscribers that received the will",
+        arguments: [false, true]
+    )
     func revokedWill(isDelivered: Bool) throws {
         let bench = try Bench()
         bench.repairWill(epoch: 8, counter: 2, isPresumed: true)

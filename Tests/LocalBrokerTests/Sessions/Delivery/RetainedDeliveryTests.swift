@@ -26,7 +26,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("retain handling: always, only for a new subscription, never")
+    @Test("a subscription gets retained messages always, only if it is new, or never, as its Retain Handling says")
     func handling() async throws {
         try await TestBroker.run { broker in
             try await broker.connect("p").publish("t", "x", retain: true)
@@ -131,7 +131,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("at the retained limit, a message is refused if its publisher can be told, and else only forwarded")
+    @Test("a retained message over the limit is refused at MQTT 5 QoS 1 and 2, and otherwise delivered unretained")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")

@@ -67,7 +67,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a member gets messages at its own QoS, with its own identifier, and no retained ones")
+    @Test("a share group member gets messages with its own QoS and subscription identifier, and no retained ones")
     func options() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -147,7 +147,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("an acknowledgement with an error discards the message; nobody else gets it [MQTT-4.8.2-6]")
+    @Test("a message that a share group member rejects in its PUBACK goes to no other member [MQTT-4.8.2-6]")
     func refused() async throws {
         try await TestBroker.run { broker in
             let refuser = try await broker.connect("refuser")

@@ -71,7 +71,7 @@ struct JobQueueTests {
     }
 
     @Test(
-        "restarted, taken-back and promoted copies of a session use disjoint ranges of packet identifiers",
+        "copies of a session that result from a restart or a failover use disjoint ranges of packet identifiers",
         arguments: 0..<16 as Range<UInt16>
     )
     func replicas(index: UInt16) {

@@ -30,7 +30,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("unresumed QoS 2 exchanges count as abandoned once an identifier is reused, until the next connection")
+    @Test("a reconnected client that reuses a QoS 2 identifier for a new message abandons its other old exchanges")
     func abandonedAfterReuse() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -40,7 +40,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("a session image preserves the fingerprints, and a truncated one is rejected")
+    @Test("a session image preserves the fingerprints of unreleased QoS 2 messages")
     func migration() throws {
         var state = SessionState()
         state.fingerprints = ReceiptFingerprints([1: 7, 65_535: .max])

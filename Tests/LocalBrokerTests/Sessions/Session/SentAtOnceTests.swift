@@ -23,7 +23,7 @@ struct SentAtOnceTests {
         withMessage(payload: payload) { log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0) }
     }
 
-    @Test("a message is sent at once only within the window, and with nothing queued or awaiting retransmission")
+    @Test("a message bypasses the session queue only if the send window has room and no other message is waiting")
     func waits() {
         var log = SessionQueue()
         #expect(log.canSendAtOnce(window: 1) == true)

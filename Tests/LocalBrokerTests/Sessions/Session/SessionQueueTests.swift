@@ -26,7 +26,7 @@ struct SessionQueueTests {
         return sent
     }
 
-    @Test("messages are sent in order with identifiers in sequence")
+    @Test("a session queue sends its messages in order, with consecutive packet identifiers")
     func order() {
         var queue = self.queue(["1", "2", "3"])
         let sent = self.send(&queue)
@@ -36,7 +36,7 @@ struct SessionQueueTests {
         #expect(queue.unfinishedCount == 3)
     }
 
-    @Test("a QoS 0 message keeps its place, takes no identifier and is finished when it is sent")
+    @Test("a queued QoS 0 message is sent in order, without a packet identifier, and needs no acknowledgement")
     func atMostOnce() {
         var queue = self.queue(["1"])
         for (payload, qos) in [("2", QoS.atMostOnce), ("3", .exactlyOnce), ("4", .atMostOnce)] {
@@ -53,7 +53,7 @@ struct SessionQueueTests {
         #expect(queue.isEmpty && queue.byteCount == 0)
     }
 
-    @Test("an acknowledgement finds its message between a QoS 0 message and queued ones")
+    @Test("a session queue matches an acknowledgement to the right message when a QoS 0 message precedes it")
     func acknowledgedBehindAtMostOnce() {
         var queue = self.queue(["1"])
         for (payload, qos) in [("2", QoS.atMostOnce), ("3", .exactlyOnce), ("4", .exactlyOnce)] {
@@ -67,7 +67,7 @@ struct SessionQueueTests {
         #expect(queue.waitingCount == 1 && queue.unfinishedCount == 0)
     }
 
-    @Test("messages in flight never exceed the window")
+    @Test("a session queue never has more messages in flight than its send window allows")
     func window() {
         var queue = self.queue(["1", "2", "3"])
         #expect(self.send(&queue, window: 2).count == 2)
@@ -163,7 +163,7 @@ struct SessionQueueTests {
         #expect(queue.onAck(1) == false)
     }
 
-    @Test("the expected acknowledgement type is reported only for a message that got the wrong one")
+    @Test("a session queue reports the acknowledgement type that it expects when a message gets the wrong one")
     func kindDue() {
         var queue = self.queue(["1"])
         for payload in ["2", "3", "4"] {
@@ -193,7 +193,7 @@ struct SessionQueueTests {
         #expect(queue.kindDue(insteadOf: .pubRec, 2) == nil)
     }
 
-    @Test("QoS 2 is finished by PUBREC and PUBCOMP, or by PUBREC with an error")
+    @Test("an outgoing QoS 2 message is complete after PUBREC and PUBCOMP, or after a PUBREC with an error")
     func qos2() {
         var queue = self.queue(["1", "2"], qos: .exactlyOnce)
         _ = self.send(&queue)

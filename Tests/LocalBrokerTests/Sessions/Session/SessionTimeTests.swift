@@ -45,7 +45,7 @@ struct SessionTimeTests {
     // MARK: Wills and sessions
 
     @Test(
-        "a delayed will is published when its delay has passed, whenever the connection is lost",
+        "a delayed will is published on time, regardless of the moment at which the connection was lost",
         arguments: [1, 3, 70] as [UInt32]
     )
     func will(delay: UInt32) throws {
@@ -60,7 +60,7 @@ struct SessionTimeTests {
     }
 
     @Test(
-        "a session ends when its expiry has passed, whenever the connection is lost",
+        "a session expires on time, regardless of the moment at which its connection was lost",
         arguments: [1, 3, 200] as [UInt32]
     )
     func session(expiry: UInt32) throws {
@@ -151,7 +151,7 @@ struct SessionTimeTests {
 
     // MARK: Connections
 
-    @Test("a client gets the full connect timeout, whenever it connects")
+    @Test("a connection that sends no CONNECT is closed after the full connect timeout, whenever it was opened")
     func connect() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test { $0.connectTimeoutSeconds = 1 }, shardCount: 1)

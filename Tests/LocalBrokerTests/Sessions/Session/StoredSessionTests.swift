@@ -214,7 +214,7 @@ struct StoredSessionTests {
 
     // MARK: Acknowledgements
 
-    @Test("SUBACK and UNSUBACK wait for the storage")
+    @Test("SUBACK and UNSUBACK for a persistent session are sent only after the change is stored")
     func acknowledgements() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -95,7 +95,7 @@ struct StoredTailTests {
     }
 
     @Test(
-        "queues too long to read at startup are summarized, and a message is kept until both have delivered it",
+        "two sessions whose queues are too long to load at startup both receive all their messages",
         .enabled(if: TestEnvironment.isFull, "needs the optimized build")
     )
     func summedUp() async throws {
@@ -129,7 +129,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("after a restart, a received message beyond the memory limit is not sent again")
+    @Test("a QoS 2 message that got PUBREC is not resent after a restart, even if it is only in storage")
     func received() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -201,7 +201,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("order is preserved if the session changes shards while its tail is being read")
+    @Test("messages stay in order if a session changes shards while its queue is being read from storage")
     func moving() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -33,7 +33,7 @@ struct WillTests {
         }
     }
 
-    @Test("a retained will is retained")
+    @Test("a will with the RETAIN flag is delivered to later subscribers as a retained message")
     func retained() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)

@@ -28,7 +28,7 @@ struct ConnectionLogTests {
         #expect(decisions == [true, false, true, false, true, false])
     }
 
-    @Test("a full connection log evicts no connected client, and does not learn an evicted entry again")
+    @Test("a full connection log keeps locally connected clients, and does not add an evicted entry again")
     func evicts() {
         var log = ConnectionLog(capacityMin: 4)
         for number: UInt64 in 1...5 { log.note(self.connection(number, number), isLocal: number == 1, nowSeconds: 0) }
@@ -37,7 +37,7 @@ struct ConnectionLogTests {
         #expect(clients == [1, 4, 5])
     }
 
-    @Test("a new connection waits for a will in transit, and the old one keeps its will only if it was active later")
+    @Test("a replaced connection's will is published only if that connection was active after the new one began")
     func registry() {
         let registry = WillRegistry()
         let old = self.connection(1, 10)
@@ -101,7 +101,7 @@ struct ConnectionLogTests {
         withExtendedLifetime(broker) {}
     }
 
-    @Test("a will keeps its identity in records and images")
+    @Test("a session image preserves a will's identity and its minimum retained timestamp")
     func image() throws {
         var will = try StoredWill(Will(topic: "w", payload: [1]))
         will.id = MessageID(willOf: self.connection(.max, 7))

@@ -61,7 +61,7 @@ struct WillOrderingTests {
         }
     }
 
-    @Test("a retained will replaces known values, and loses to later ones that its node had not seen")
+    @Test("a retained will replaces the topic's current value, and is itself replaced by a later value from a peer")
     func stamps() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -119,7 +119,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "while a member is absent, a connection supersedes its client's wills from a clock that was ahead",
+        "while a cluster member is offline, a new connection supersedes its client's wills dated in the future",
         arguments: [false, true]
     )
     func epochAfterRestart(isMemberAbsent: Bool) async throws {
