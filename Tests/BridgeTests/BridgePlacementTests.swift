@@ -68,7 +68,7 @@ struct PlacementDriver {
 
 @Suite("Placement of a bridge")
 struct BridgePlacementTests {
-    @Test("nodes take turns to start a vacant bridge: the session's holder first, then by name")
+    @Test("if no node runs a bridge, the node that has its session starts it first, and the others wait in name order")
     func turns() {
         let rows: [(PlacementReport, [String: PlacementReport?], Int)] = [
             (.standby, [:], 0),
@@ -94,7 +94,7 @@ struct BridgePlacementTests {
         node.expect(nil, after: 100, ["a": .failing(100)])
     }
 
-    @Test("a standby waits until the active node is declared dead, and then starts at once")
+    @Test("a standby node starts a bridge as soon as the node that ran it is declared dead, and not before")
     func death() {
         var node = PlacementDriver()
         node.expect(nil, after: 100, ["z": .active])
@@ -160,7 +160,7 @@ struct BridgePlacementTests {
         node.expect(nil, after: 10, ["a": standby])
     }
 
-    @Test("if two nodes keep running a bridge, the later by name yields, but not during a session migration")
+    @Test("if two nodes keep running the same bridge, the node whose name sorts later gives it up")
     func duplicates() {
         var node = PlacementDriver(own: .active)
         node.expect(nil, after: 100, ["z": .active])
@@ -168,7 +168,7 @@ struct BridgePlacementTests {
         node.expect(.yield(to: "a"), after: 15, ["a": .active])
     }
 
-    @Test("startup waits until the bridge has subscribed on some node, unless no node may run it")
+    @Test("a node's startup waits until a bridge has subscribed on some node, unless no node may run that bridge")
     func settled() {
         let starting = PlacementReport.standby.with { $0.isRunning = true }
         let rows: [(PlacementReport, PlacementReport, Bool)] = [

@@ -152,7 +152,7 @@ struct InProcessChannelTests {
         }
     }
 
-    @Test("bytes flushed just before a close during the peer's read are delivered")
+    @Test("an in-process channel that flushes and closes while its peer is reading still delivers the flushed bytes")
     func closeDuringRead() throws {
         try self.withPair { a, b, loop in
             b.onRead = { _ in

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("What a node knows about other users of a bridge's remote session")
 struct PeerActivityTrackerTests {
-    @Test("a member that may not run the bridge does not count as a rival for its remote session")
+    @Test("an unreachable member that may not run a bridge is not suspected of using the bridge's remote session")
     func excluded() {
         var node = PlacementDriver()
         node.poll(["excluded": PlacementReport()])
@@ -13,7 +13,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity == PeerActivity())
     }
 
-    @Test("a member that is proven dead is no rival for a bridge's session, even after the links forget the proof")
+    @Test("a member once proven dead is not suspected of using a bridge's remote session until it has restarted")
     func provenDeath() {
         var node = PlacementDriver()
         node.poll(["a": .active])
@@ -64,7 +64,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity.isPeerUnreachable == !hasLeft)
     }
 
-    @Test("two nodes that both run the bridge count as rivals for the remote session")
+    @Test("a node that runs a bridge treats the remote session as contested if a peer runs the same bridge")
     func duplicate() {
         var node = PlacementDriver(own: .active)
         node.poll(["a": .active])

@@ -339,7 +339,7 @@ struct ClientTests {
         }
     }
 
-    @Test("manual acknowledgements are sent in message order")
+    @Test("the client sends manual acknowledgements in message order, even if the application makes them out of order")
     func manual() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")

@@ -13,7 +13,7 @@ struct InFlightMessagesTests {
         return packetID
     }
 
-    @Test("after a wraparound, identifiers in flight are skipped and every message can be acknowledged")
+    @Test("when the client's packet identifiers wrap around, it skips those that are still in flight")
     func wraparound() {
         var messages = InFlightMessages()
         for _ in 1...65_535 {

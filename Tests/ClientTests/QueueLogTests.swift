@@ -118,7 +118,7 @@ struct QueueLogTests {
         }
     }
 
-    @Test("after a crash at any byte of the log, QoS 1 arrives and QoS 2 arrives once, both in order")
+    @Test("a client that crashes at any byte of its disk queue delivers QoS 1 at least once and QoS 2 once, in order")
     func truncated() throws {
         var complete = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
         let count = try complete.run()
@@ -136,7 +136,7 @@ struct QueueLogTests {
         }
     }
 
-    @Test("a stored message keeps its fields, its properties and its expiry time")
+    @Test("a message that is read back from a client's disk queue keeps its fields, properties and expiry time")
     func completeMessage() throws {
         var message = Message("a/b", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text"

@@ -100,7 +100,7 @@ struct SessionTests {
         }
     }
 
-    @Test("after a connection break at any byte, QoS 1 arrives and QoS 2 arrives once, both in order")
+    @Test("a client whose connection breaks at any byte delivers QoS 1 at least once and QoS 2 once, in order")
     func breaks() throws {
         var complete = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
         let count = try complete.run()
@@ -116,7 +116,7 @@ struct SessionTests {
     }
 
     @Test(
-        "an expired QoS 2 retransmission fails, and is released if the server has the session",
+        "a QoS 2 publish that expires before it is resent fails, and PUBREL is sent if the server kept the session",
         arguments: [false, true]
     )
     func expiredRetransmission(hasSession: Bool) throws {

@@ -44,7 +44,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a new file in a setgid directory is readable by that group")
+    @Test("a file that is created atomically in a setgid directory is readable by the directory's group")
     func group() async throws {
         try await TemporaryDirectory.with { directory in
             #expect(chmod(directory, 0o2750) == 0)
@@ -68,7 +68,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a dangling symbolic link is replaced by a file that only its owner can read")
+    @Test("an atomic write to a dangling symbolic link creates a file that only its owner can access")
     func danglingLink() async throws {
         try await TemporaryDirectory.with { directory in
             #expect(symlink("\(directory)/nowhere", "\(directory)/f") == 0)

@@ -33,7 +33,7 @@ struct ClusterSecretTests {
         }
     }
 
-    @Test("a secret authenticates links and excludes a key file")
+    @Test("a cluster secret enables link authentication, and is refused in combination with a cluster key file")
     func keyFile() throws {
         var configuration = self.configuration
         try configuration.validate()
@@ -42,7 +42,7 @@ struct ClusterSecretTests {
         #expect(throws: ClusterNodeError.self) { try configuration.validate() }
     }
 
-    @Test("printing a configuration does not reveal the secret")
+    @Test("printing a node's configuration does not reveal the cluster secret")
     func hidden() {
         var output = String(reflecting: self.configuration)
         dump(self.configuration, to: &output, maxDepth: 4)

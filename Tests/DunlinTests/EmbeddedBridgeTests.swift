@@ -49,7 +49,7 @@ struct EmbeddedBridgeTests {
         return client
     }
 
-    @Test("a bridge forwards the first message after the start, and receives commands")
+    @Test("a newly started bridge forwards the very first local message, and delivers remote messages locally")
     func forwards() async throws {
         try await Self.withRemote { bridge, reader in
             let node = try await Self.start("a", [bridge])
@@ -69,7 +69,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("a queue survives the removal of its bridge and a change of settings")
+    @Test("a bridge's queued messages are still delivered after the bridge is removed and added with other settings")
     func update() async throws {
         try await Self.withRemote { bridge, reader in
             let node = try await Self.start("a", [])
@@ -98,7 +98,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("invalid settings prevent a start; missing files do so only on nodes that may run the bridge")
+    @Test("a node fails to start if a bridge is invalid, or if a bridge that it may run lacks its password file")
     func invalid() async throws {
         try await Self.withRemote { bridge, _ in
             var wrong = bridge

@@ -85,7 +85,7 @@ struct HTTPAuthServiceTests {
     }
 
     @Test(
-        "a 4xx status denies a login only in the format that uses the status as its decision",
+        "HTTP status 400, 401, 403 or 404 denies a login in the go-auth format, and is an outage in other formats",
         arguments: HTTPAuthFormat.allCases
     )
     func statuses(format: HTTPAuthFormat) async throws {
@@ -109,7 +109,7 @@ struct HTTPAuthServiceTests {
         #expect(HTTPAuthFormat.rabbitMQ.loginBody(request) == form)
     }
 
-    @Test("an EMQX response can set an expiry and a grant")
+    @Test("an authentication response in EMQX format sets the login's expiry time and its allowed topics")
     func grant() async throws {
         let body = #"{"result":"allow","expire_at":9,"acl":{"pub":["p"],"sub":["s/#"],"all":["${clientid}"]}}"#
         guard case .accepted(let client, _) = try await Script((200, body)).service(.emqx).logIn(self.login) else {
@@ -133,7 +133,7 @@ struct HTTPAuthServiceTests {
         #expect(await self.outcome(service.logIn(self.login)) == "denied")
     }
 
-    @Test("an EMQX grant is refused if it copies a client name such as %c into a filter")
+    @Test("an EMQX ACL is refused if its filter contains a client's name that would be read as a placeholder like %c")
     func placeholderName() {
         #expect(throws: AccessFileError.self) {
             try EMQXRules(names: ["%c", "other"]).grant(.object(["all": .array([.string("users/%c/#")])]))

@@ -20,7 +20,7 @@ struct HTTPSettingsTests {
     }
 
     @Test(
-        "an invalid URL is rejected without being quoted",
+        "an invalid HTTP URL is rejected with an error that does not reveal its text",
         arguments: [
             "secret", "ftp://secret", "http:///secret", "http://a:secret/x@h", "http://h:0/secret", "http://::1/secret",
             "http://h/secret\r\nA: b", "http://h/#secret", "http://a:secret%@h",

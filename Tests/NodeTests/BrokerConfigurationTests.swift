@@ -90,7 +90,7 @@ struct BrokerConfigurationTests {
         #expect((tokens.userClaim, tokens.audience, tokens.issuer) == ("u", "x", "y"))
     }
 
-    @Test("without flags, JWT authentication is off and the defaults are the library's")
+    @Test("without flags, the broker's configuration has the library's default limits and no JWT authentication")
     func defaults() throws {
         let configuration = try Self.configuration()
         let standard = BrokerConfiguration()

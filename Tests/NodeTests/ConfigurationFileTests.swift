@@ -95,7 +95,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "a number that seems to lack its unit is refused with a suggestion",
+        "a size in the settings file that seems to lack its unit is refused, and the error suggests one",
         arguments: [
             ("memory-mark: 80", "80%"), ("memory-mark: 0.8", "80%"), ("memory-mark: 512", "512M"),
             ("max-queued-bytes: 64", "64K or 64M"),
@@ -108,7 +108,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "plausible sizes are accepted with or without a unit",
+        "the settings file accepts plausible sizes with or without a unit",
         arguments: [
             "memory-mark: 16M", "memory-mark: 1%", "memory-mark: 1073741824", "max-retained-bytes: 0",
             "max-retained-bytes: 512", "client-byte-rate: 512",
@@ -162,7 +162,7 @@ struct ConfigurationFileTests {
         #expect(layer.entries.map(\.values) == [["true"]])
     }
 
-    @Test("invalid UTF-8 is ignored in a comment, and is reported with its line elsewhere")
+    @Test("invalid UTF-8 in a settings file is ignored in comments, and is otherwise reported with its line number")
     func notUTF8() throws {
         func read(_ bytes: [UInt8]) throws -> SettingLayer { try Self.read(FileText.decode(bytes)) }
         let word: [UInt8] = [0x42, 0xFC, 0x72, 0x6F]

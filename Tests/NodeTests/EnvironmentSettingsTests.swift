@@ -25,7 +25,7 @@ struct EnvironmentSettingsTests {
         )
     }
 
-    @Test("an invalid value is reported with the variable's name and the expected values")
+    @Test("an invalid value in an environment variable is reported with the variable's name and the expected values")
     func wrongValue() throws {
         let layer = try Self.read(["DUNLIN_MAX_INFLIGHT": "0"])
         let problem = try #require(layer.problems.first)

@@ -19,20 +19,23 @@ struct GossipOptionsTests {
         #expect(!node.compressesGossip)
     }
 
-    @Test("each profile name selects its profile", arguments: [("wan", GossipProfile.wan), ("local", .local)])
+    @Test(
+        "--gossip-profile selects the profile with the given name",
+        arguments: [("wan", GossipProfile.wan), ("local", .local)]
+    )
     func profiles(name: String, profile: GossipProfile) throws {
         #expect(try NodeOptions.parse(["--gossip-profile", name]).configuration.gossipProfile == profile)
     }
 
     @Test(
-        "a packet size that is too large for UDP or too small for a message is refused",
+        "a --gossip-mtu that is too large for UDP, too small for a message or not a number is refused",
         arguments: ["999", "65508", "0", "-1400", "many"]
     )
     func wrongSizes(size: String) {
         #expect(throws: (any Error).self) { try NodeOptions.parse(["--gossip-mtu=\(size)"]) }
     }
 
-    @Test("a packet size must leave room for key and label, and the message says how much")
+    @Test("a --gossip-mtu that leaves no room for encryption and the gossip label is refused with the minimum size")
     func room() throws {
         #expect(try Self.problems("--gossip-mtu", "1000") == [])
         let withKey = try Self.problems("--gossip-mtu", "1028", "--cluster-key-file", "keys")

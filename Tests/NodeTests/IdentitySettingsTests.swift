@@ -45,7 +45,7 @@ struct IdentitySettingsTests {
     }
 
     @Test(
-        "with any source of users, anonymous clients and console access default to nobody",
+        "if any authentication source is configured, anonymous MQTT and console access are denied by default",
         arguments: [
             "--users --data=d --gossip-port=off --console-user=ann --check-retain-source",
             "--users --data=d --cluster-secret=0123456789abcdef",
@@ -104,7 +104,7 @@ struct IdentitySettingsTests {
         #expect(problems.joined().firstRange(of: "hunter2") == nil)
     }
 
-    @Test("a URL that resembles a Kubernetes service variable is refused rather than ignored")
+    @Test("a tcp:// URL in DUNLIN_AUTH_URL is refused rather than ignored as a Kubernetes service variable")
     func serviceVariable() throws {
         #expect(try Self.settings("", environment: ["DUNLIN_AUTH_URL": "tcp://localhost:80"]).problems.count == 1)
     }

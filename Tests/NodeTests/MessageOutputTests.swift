@@ -23,7 +23,7 @@ struct MessageOutputTests {
 
     /// The expected texts are the output of mosquitto_sub 2.0.11.
     @Test(
-        "each format specifier prints what mosquitto_sub prints",
+        "each -F format specifier of node sub prints the same text as in mosquitto_sub",
         arguments: [
             ("%t %p", "a/b hi \"é\""), ("%5t|%-5t|%.2t|%5.1t|", "  a/b|a/b  |a/|    a|"),
             ("%04l|%-4l|%l", "0007|7   |7"),
@@ -38,7 +38,7 @@ struct MessageOutputTests {
     }
 
     @Test(
-        "an invalid format is refused with an error that mentions -F",
+        "an invalid output format for node sub is refused with an error that mentions -F",
         arguments: ["%", "%5", "%-", "%y", "@", "\\", "\\q"]
     )
     func wrongFormats(format: String) {
@@ -46,7 +46,7 @@ struct MessageOutputTests {
         #expect(error?.description.contains("-F") == true)
     }
 
-    @Test("JSON output has every field of a message, and a JSON payload keeps its numbers unchanged")
+    @Test("the JSON output of node sub has every field of a message, and keeps the numbers in a JSON payload unchanged")
     func json() throws {
         let text = try Self.print("%j")
         #expect(text.contains(",\"topic\":\"a/b\",\"qos\":1,\"retain\":1,\"payloadlen\":7,\"mid\":7,"))
@@ -63,7 +63,7 @@ struct MessageOutputTests {
         #expect(throws: OutputFormat.Failure.self) { try Self.print("%J") }
     }
 
-    @Test("pretty-printed JSON has the same content as compact JSON")
+    @Test("node sub prints the same content in pretty-printed JSON as in compact JSON")
     func pretty() throws {
         let spread = try Self.print("%j", isPretty: true)
         #expect(spread.split(separator: "\n").count == 17)

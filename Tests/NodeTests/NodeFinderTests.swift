@@ -17,7 +17,7 @@ struct NodeFinderTests {
         #expect(ControlSocket(argument: text) == value)
     }
 
-    @Test("a node is identified by its name or by any of its addresses")
+    @Test("a command can select a running node by its name or by any of its addresses")
     func names() {
         let node = IdentityRequest.Response(
             name: "n1",

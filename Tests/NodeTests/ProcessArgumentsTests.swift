@@ -13,13 +13,13 @@ struct ProcessArgumentsTests {
         #expect(ProcessArguments.choose(runtime: ["node"], kernel: ["node"]) == ["node"])
     }
 
-    @Test("the kernel's process arguments are used if the runtime reports none, or the environment instead")
+    @Test("the kernel's process arguments are used if the runtime's are empty or contain environment variables")
     func moved() {
         #expect(ProcessArguments.choose(runtime: [], kernel: Self.given) == Self.given)
         #expect(ProcessArguments.choose(runtime: ["HOME=/root", "LANG=C"], kernel: Self.given) == Self.given)
     }
 
-    @Test("words that an emulator puts before the arguments are ignored")
+    @Test("an emulator's path at the start of the kernel's command line is not treated as a process argument")
     func emulated() {
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: ["/run/emulator"] + Self.given) == Self.given)
     }

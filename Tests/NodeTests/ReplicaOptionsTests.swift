@@ -68,7 +68,7 @@ struct ReplicaOptionsTests {
         #expect(replicas.tags == ["replicas": "1", "zone": "hall2", "storage": "1"])
     }
 
-    @Test("the longest zone fits into the gossip tags, and an invalid one is refused with the limit")
+    @Test("a zone name of 64 characters fits into the gossip tags, and the error for an invalid one states the limit")
     func zone() async throws {
         let longest = String(repeating: "z", count: 64)
         let node = try NodeOptions.parse(["--replicas=1", "--zone=\(longest)", "--data=/d"]).configuration

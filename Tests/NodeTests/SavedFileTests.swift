@@ -76,7 +76,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a comment that is not UTF-8 survives a change of the keys")
+    @Test("adding a key to a cluster key file preserves a comment that is not valid UTF-8")
     func comment() async throws {
         let keys = [KeyRing.Key.random(), KeyRing.Key.random()]
         let comment: [UInt8] = [0x23, 0x20, 0x42, 0xFC, 0x72, 0x6F, 0x0A]

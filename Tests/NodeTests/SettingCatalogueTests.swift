@@ -46,7 +46,7 @@ struct SettingCatalogueTests {
     }
 
     @Test(
-        "sizes may be written with K, M and G",
+        "a size setting accepts a plain number of bytes or the suffixes K, M and G",
         arguments: [("4K", 4096), ("1m", 1 << 20), ("2G", 2 << 30), ("1024", 1024)]
     )
     func sizes(text: String, bytes: Int) throws {
@@ -54,7 +54,10 @@ struct SettingCatalogueTests {
         #expect(options.limits.maxQueuedBytes == bytes)
     }
 
-    @Test("an invalid size is refused", arguments: ["", "K", "1.5M", "-1", "9999999999G", "12x", "1023"])
+    @Test(
+        "a malformed or out-of-range size for --max-queued-bytes is refused",
+        arguments: ["", "K", "1.5M", "-1", "9999999999G", "12x", "1023"]
+    )
     func wrongSizes(text: String) {
         #expect(throws: (any Error).self) { try NodeOptions.parse(["--max-queued-bytes=\(text)"]) }
     }

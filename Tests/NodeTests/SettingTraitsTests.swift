@@ -17,7 +17,7 @@ struct SettingTraitsTests {
         return try Self.settings(new).reloading(startup.options.brokerConfiguration, startup: startup.entries)
     }
 
-    @Test("the lists of reloadable and cluster-wide settings name only existing settings, and cover the report order")
+    @Test("the lists of reloadable and cluster-wide settings name only settings that exist")
     func keys() throws {
         let catalogue = try SettingCatalogue.standard.get()
         let declared = catalogue.traits.reloadable + catalogue.traits.sameOnAllNodes
@@ -37,7 +37,7 @@ struct SettingTraitsTests {
         #expect(reloaded.receiveMaximum == BrokerConfiguration.standard.receiveMaximum)
     }
 
-    @Test("a queue limit is explicit after a reload only if the edited file has it")
+    @Test("a reload resets a queue limit that was removed from the settings file, and applies one that was added")
     func queueLimits() throws {
         let reloaded = try Self.reload(from: "max-queued-messages: 5\n", to: "max-queued-bytes: 64M\n")
         #expect(reloaded.maximumQueuedMessages == BrokerConfiguration.standard.maximumQueuedMessages)
@@ -45,7 +45,7 @@ struct SettingTraitsTests {
         #expect(reloaded.hasQueueByteLimit)
     }
 
-    @Test("a reload changes the connection rate of a listed listener, but not its port")
+    @Test("a reload applies a listener's new connection rate from the settings file, but not its new port")
     func listenerRate() throws {
         let reloaded = try Self.reload(
             from: "listeners:\n  - port: 1884\n",
@@ -55,7 +55,7 @@ struct SettingTraitsTests {
         #expect(reloaded.listeners.first?.connectRate?.perSecond == 3)
     }
 
-    @Test("comparing two nodes covers only the given settings, and lists those without a fixed position last")
+    @Test("comparing the settings of two nodes reports differences only for the requested keys, in a fixed order")
     func comparison() throws {
         let own = SettingsRequest.Response(node: "a", settings: try Self.settings("max-sessions: 5\n").items)
         let yaml = "max-sessions: 6\nmax-inflight: 7\nretain: false\nlog-level: debug\n"

@@ -19,7 +19,7 @@ struct SettingsTests {
         }
     }
 
-    @Test("without any source, the settings have their defaults")
+    @Test("without flags, environment variables or a settings file, the settings have their defaults")
     func defaults() throws {
         let settings = try Self.settings()
         #expect(settings.problems == [])
@@ -27,7 +27,7 @@ struct SettingsTests {
         #expect(settings.options.mqttListener.mqttPort == .number(1883))
     }
 
-    @Test("the command line overrides the environment, which overrides the file")
+    @Test("a setting on the command line overrides the environment, which overrides the settings file")
     func order() throws {
         let file = "mqtt-port: 1\ngossip-port: 1\nlink-port: 1"
         let environment = ["DUNLIN_GOSSIP_PORT": "2", "DUNLIN_LINK_PORT": "2"]
@@ -42,7 +42,7 @@ struct SettingsTests {
         #expect(settings.sources["bind"] == nil)
     }
 
-    @Test("a list from a source with higher precedence replaces the other sources' lists")
+    @Test("a list setting from the command line or the environment replaces the settings file's list entirely")
     func lists() throws {
         let file = "join: [a, 'b:7000']"
         let fromFile = try Self.settings(file: file).options.cluster.join
@@ -56,7 +56,7 @@ struct SettingsTests {
         #expect(both.options.cluster.join.map(\.host) == ["f", "g"])
     }
 
-    @Test("a toggle can be set in any source, and turned off by a source with higher precedence")
+    @Test("a boolean setting can be enabled by file, environment or flag, and a --no- flag overrides the environment")
     func toggles() throws {
         #expect(try Self.settings(file: "allow-public: true").options.access.allowPublic)
         #expect(try Self.settings(environment: ["DUNLIN_ALLOW_PUBLIC": "1"]).options.access.allowPublic)
@@ -67,7 +67,7 @@ struct SettingsTests {
         #expect(try Self.settings(environment: ["DUNLIN_ALLOW_PUBLIC": "perhaps"]).problems.count == 1)
     }
 
-    @Test("DUNLIN_CONFIG names the file, and --config overrides it")
+    @Test("DUNLIN_CONFIG selects the settings file unless --config names another one")
     func fileName() throws {
         var queried: [String] = []
         for arguments in [[], ["--config=second.yaml"]] {
@@ -85,7 +85,7 @@ struct SettingsTests {
         #expect(settings.problems == ["nowhere.yaml: No such file or directory"])
     }
 
-    @Test("a conflict is reported even if the settings come from different sources")
+    @Test("a conflict between a command-line flag and a value in the settings file is reported")
     func conflict() throws {
         let settings = try Self.settings(["--gossip-port", "off"], file: "join: a")
         #expect(settings.problems.count == 1)

@@ -29,7 +29,7 @@ struct StopRequestsTests {
         #expect(requests.onSignal(now: Self.seconds(4)) == .abandon)
     }
 
-    @Test("signals within 100 ms count as one")
+    @Test("stop signals that reach a node within 100 ms count as one signal")
     func together() {
         var requests = Self.known
         let now = Self.seconds(1)
@@ -39,7 +39,7 @@ struct StopRequestsTests {
         #expect(requests.onSignal(now: now + .milliseconds(100)) == .endDrain)
     }
 
-    @Test("a signal that follows a command does not end the drain, and the next one does")
+    @Test("after a stop command, the first signal lets the node continue draining, and the second ends the drain")
     func afterCommand() {
         var requests = Self.known
         #expect(requests.onCommand() == .stop)

@@ -44,7 +44,10 @@ struct AddressRuleTests {
         #expect(try SocketAddress(ipAddress: address, port: 1).withIPBytes { AddressScope($0) } == scope)
     }
 
-    @Test("bytes of the wrong length for an address do not count as private", arguments: [0, 3, 5, 15, 17])
+    @Test(
+        "a byte sequence with the wrong length for an IP address is not classified as a private address",
+        arguments: [0, 3, 5, 15, 17]
+    )
     func noBytes(count: Int) {
         #expect(![UInt8](repeating: 10, count: count).withUnsafeBytes { AddressScope($0) }.isPrivate)
     }

@@ -59,7 +59,7 @@ struct PlainDescriptionTests {
         #expect(plainDescription(of: DescribedError()) == "line 3 is invalid")
     }
 
-    @Test("a promoted replica is named after its primary")
+    @Test("a promoted replica's internal node name is displayed as its primary's name plus (promoted replica)")
     func nodeNames() {
         #expect("gw3~my6eifrp~71jwt9".nodeDisplayName == "gw3 (promoted replica)")
         #expect("a~b~my6eifrp~71jwt9".nodeDisplayName == "a~b (promoted replica)")

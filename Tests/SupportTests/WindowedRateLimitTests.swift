@@ -22,7 +22,7 @@ struct WindowedRateLimitTests {
         #expect(later == [nil, 31, 0])
     }
 
-    @Test("an exhausted rate limit stays exhausted until its interval ends")
+    @Test("a rate limit whose allowance is used up reports that it is exhausted until its interval ends")
     func spent() {
         var rateLimit = WindowedRateLimit(limit: 2, in: .seconds(1))
         #expect(!rateLimit.isExhausted(self.start))

@@ -79,7 +79,10 @@ struct RecoveryOutgoingTests {
         }
     }
 
-    @Test("a member that is believed dead runs again without causing loss", arguments: Model.Remote.allCases)
+    @Test(
+        "no outgoing message is lost if a member that was believed dead runs the bridge alongside its successor",
+        arguments: Model.Remote.allCases
+    )
     func unknownRival(remote: Model.Remote) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)

@@ -45,7 +45,7 @@ struct SessionRecoveryTests {
         return released
     }
 
-    @Test("a single node releases stale packet identifiers only for a new session or after dropping messages")
+    @Test("a standalone bridge releases stale packet identifiers only if its local session is new or dropped messages")
     func singleNode() {
         var bridge = Bridge()
         #expect(bridge.connect() == [])
@@ -60,7 +60,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect() == [])
     }
 
-    @Test("a node that takes over the bridge spares its own packet identifiers until it has released the others once")
+    @Test("after a failover, a bridge first releases the packet identifiers that it is not using, and later all")
     func takeover() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true, isTakeover: true, isPeerUnreachable: true)
@@ -72,7 +72,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "no identifiers are released after a connection to the remote broker has outlasted the partition",
+        "a bridge releases stale packet identifiers after a partition only if its connection did not outlast it",
         arguments: [false, true]
     )
     func proof(outlasts: Bool) {
@@ -84,7 +84,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "a session takeover at the remote broker causes a release of all identifiers only in a cluster",
+        "a bridge whose remote session is taken over releases all packet identifiers only if its node has peers",
         arguments: [false, true]
     )
     func takenOver(hasPeers: Bool) {
@@ -96,7 +96,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers) == [])
     }
 
-    @Test("after three unanswered attempts to release stale identifiers, one connection skips that step")
+    @Test("after three unanswered attempts to release stale packet identifiers, a bridge connects once without trying")
     func refused() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)

@@ -18,7 +18,7 @@ import Testing
         #expect(rig.ending != nil)
     }
 
-    @Test("an incoming WebSocket frame suspends the timeouts for as long as it makes progress")
+    @Test("a bridge's acknowledgement timeout is suspended while parts of a WebSocket frame keep arriving")
     func largeFrame() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1))
@@ -31,7 +31,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("TLS records that arrive in parts do not hide a missing acknowledgement")
+    @Test("a bridge times out on a missing acknowledgement even if other packets keep arriving in split TLS records")
     func splitRecords() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1))

@@ -38,7 +38,7 @@ struct BrokerCounterTests {
         text.components(separatedBy: "\(Self.marker)").count - 1
     }
 
-    @Test("the sum over shards adds every property of the statistics exactly once")
+    @Test("summing the statistics of several shards adds every broker counter exactly once")
     func sum() {
         var part = ShardStatistics()
         for counter in BrokerCounter.all { part[keyPath: counter.keyPath] = 3 }
@@ -53,7 +53,7 @@ struct BrokerCounterTests {
         }
     }
 
-    @Test("every counter appears once in the status JSON and once in the metrics")
+    @Test("every broker counter appears once in the status JSON and once in the metrics")
     func jsonAndMetrics() throws {
         for counter in BrokerCounter.all {
             let section = Self.section(marking: counter)
@@ -63,7 +63,7 @@ struct BrokerCounterTests {
         }
     }
 
-    @Test("every counter of a group appears under its name in the status text")
+    @Test("every broker counter that has a place in the status text appears there with its name and value")
     func text() {
         for counter in BrokerCounter.all {
             guard let place = counter.place else { continue }

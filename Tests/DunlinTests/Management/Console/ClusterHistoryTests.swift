@@ -26,7 +26,7 @@ struct ClusterHistoryTests {
         #expect(history.totals == ["queued": 4, "retained": 5])
     }
 
-    @Test("clients that move to a new node are counted once")
+    @Test("the cluster's connection history counts clients only once when they migrate to a new node")
     func migration() throws {
         let history = self.combine([self.point(90)], [self.point(100, seconds: 1)])
         let connections = try #require(history.series["connections"])

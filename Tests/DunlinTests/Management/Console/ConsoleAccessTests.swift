@@ -63,7 +63,7 @@ struct ConsoleAccessTests {
         #expect(try Self.problem(.loopback, []) == .wrongHost)
     }
 
-    @Test("a valid token works from any address and host name, and an invalid one fails even on loopback")
+    @Test("the console accepts a valid token from any address, and refuses an invalid one even on loopback")
     func tokens() throws {
         let headers = [("Host", "example.org"), ("Via", "proxy")]
         for kind in ["Bearer", "bearer"] {

@@ -23,7 +23,7 @@ struct ConsoleExposureTests {
         return await console.respond(request).status.code
     }
 
-    @Test("an embedded console is by default no more open than the listeners")
+    @Test("an embedded console refuses anonymous requests by default if the node's MQTT listener is restricted")
     func embedded() async throws {
         var restricted = ClusterNodeConfiguration.test("a")
         restricted.broker.listeners[0].mountPoint = "hall/"
@@ -41,7 +41,7 @@ struct ConsoleExposureTests {
         await node.stop()
     }
 
-    @Test("a proxy is redirected to HTTPS only if it says that its client used plain HTTP")
+    @Test("the console redirects a proxied request to HTTPS only if the proxy reports that its client used plain HTTP")
     func terminatingProxy() async throws {
         try await TestCertificates.run { certificates in
             var configuration = ConsoleConfiguration()

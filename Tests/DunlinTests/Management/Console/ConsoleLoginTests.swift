@@ -11,7 +11,7 @@ struct ConsoleLoginTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let ann = ConsoleSessions.Owner(name: "ann")
 
-    @Test("a login keeps its remaining lifetime on a node with another clock, and its token is not sent")
+    @Test("a console login that is shared with a node with another clock keeps its lifetime, and its token is not sent")
     func lifetime() throws {
         var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
         issuer.open("secret-token", self.ann, now: self.now)
@@ -64,7 +64,7 @@ struct ConsoleLoginTests {
     }
 
     @Test(
-        "a revocation in the directory ends a login, although the password file has the user too",
+        "disabling, deleting or banning a user ends their console login, even if the password file lists them too",
         arguments: [
             DirectoryChange.setDisabled(name: "ann", isDisabled: true), .deleteUser(name: "ann"),
             .addBan(kind: .user, value: "ann", seconds: nil, reason: nil),

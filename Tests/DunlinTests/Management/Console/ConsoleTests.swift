@@ -48,7 +48,7 @@ struct ConsoleTests {
         #expect(console.address == nil)
     }
 
-    @Test("with a certificate, other hosts are redirected to HTTPS, except for health probes")
+    @Test("a console with a certificate redirects plain HTTP from other hosts to HTTPS, except for health probes")
     func secure() async throws {
         try await TestCertificates.run { certificates in
             let console = Console(
@@ -91,7 +91,7 @@ struct ConsoleTests {
         #expect(console.address == nil)
     }
 
-    @Test("a port in use and an unreadable file give errors that name them")
+    @Test("if the console's port is in use or its token file is missing, the startup error names the port or the file")
     func errors() async throws {
         let first = Console(configuration: Self.free())
         try await first.start()

@@ -32,7 +32,7 @@ struct RouteTests {
         }
     }
 
-    @Test("every change and every route that shows payloads requires the operate permission")
+    @Test("every console route that changes the broker or shows payloads requires the operate permission")
     func permissions() {
         let acting = APIRoute.allCases.flatMap { route in
             route.methods.filter { $0 != .get && route != .session }.map { route.permission($0) }

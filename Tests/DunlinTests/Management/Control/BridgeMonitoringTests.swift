@@ -29,7 +29,7 @@ struct BridgeMonitoringTests {
         return BridgeSurvey(node: own.node, items: [own], peers: (responses + peers).map { PeerResult($0) })
     }
 
-    @Test("a bridge is listed once, with its active node, all queues and no internal fields")
+    @Test("a bridge that two nodes report is listed once, with its active node and the sum of their queued messages")
     func list() throws {
         let survey = try self.survey(self.item("a", .standby, queued: 2), self.item("b", .connected, queued: 3))
         #expect(survey.list.items == [Item(name: "hq", node: "b", state: .connected, queuedMessages: 5)])

@@ -84,7 +84,7 @@ struct CheckTests {
         #expect(table.table?.digest == "00000000000000cd" && table.otherTable?.digest == "00000000000000ab")
     }
 
-    @Test("a node without an in-sync replica is reported with the consequence")
+    @Test("node check warns that a node without an in-sync replica stores acknowledged messages only on that node")
     func backup() {
         let response = Self.response {
             $0.lacksReplica = true
@@ -97,7 +97,7 @@ struct CheckTests {
         )
     }
 
-    @Test("missing replicas and an unsafe backlog are reported with their counts")
+    @Test("node check reports how many replicas a node lacks, and how many messages it holds only in memory")
     func reducedSafety() {
         let response: CheckRequest.Response = Self.response { report in
             report.missingReplicas = 1
@@ -108,7 +108,7 @@ struct CheckTests {
         #expect(response.text.contains("n2 holds 300 messages"))
     }
 
-    @Test("a lagging table replica is distinguished from a wrong one")
+    @Test("node check reports a lagging copy of a peer's subscription table as behind, rather than as different")
     func behind() {
         let response = Self.response { $0.peers[0].table.sequence = 4 }
         #expect(response.differences.map(\.kind) == [.behind])

@@ -50,7 +50,7 @@ struct ClientsTests {
         #expect(ClientsRequest.Item(try Self.connected("a", host)).address == text)
     }
 
-    @Test("a cursor is safe in shells and URLs, and decodes to its client ID")
+    @Test("a client list cursor is safe in shells and URLs, and decodes to the client ID that it was made from")
     func cursor() {
         for id in ["", "a", "-x", "sensor/1 ?&=", "é\u{1b}[2J\u{7f}", String(repeating: "ÿ", count: 32_767)] {
             let cursor = ClientsRequest.cursor(behind: id)

@@ -275,7 +275,7 @@ struct ControlDirectoryTests {
         }
     }
 
-    @Test("a running node is the predecessor of a new one with the same data directory or explicit name")
+    @Test("a new node treats a running node as its predecessor if they share a data directory or an explicit name")
     func predecessor() {
         var node = IdentityRequest.Response(name: "host", release: "1", addresses: [:], data: "/a")
         #expect(node.precedes(name: "other", isNameGiven: true, data: "/a"))
@@ -294,7 +294,7 @@ struct ControlDirectoryTests {
 
 @Suite("The table of members")
 struct MembersTableTests {
-    @Test("control characters in other nodes' names and tags are escaped in the table")
+    @Test("the table of cluster members escapes control characters in node names and tags")
     func escape() {
         let member = MembersRequest.Entry(
             name: "n2\u{1b}[2J",

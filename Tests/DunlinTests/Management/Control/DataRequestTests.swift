@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Locating a node's data directory")
 struct DataRequestTests {
-    @Test("the data directory is accepted only if the command sees the same directory as the node")
+    @Test("a command accepts the data directory that a node reports only if both see the same directory at that path")
     func found() async throws {
         try await TemporaryDirectory.with { directory in
             var response = DataRequest.Response(node: "n1", data: directory)

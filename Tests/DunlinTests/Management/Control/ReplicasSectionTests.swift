@@ -13,7 +13,7 @@ struct ReplicasSectionTests {
         return status
     }
 
-    @Test("a node without a replica reports that, with the consequence")
+    @Test("the status of a node without a replica warns that newly acknowledged messages exist only on that node")
     func none() {
         let text = """
             replicas
@@ -26,7 +26,7 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection(Self.status()).text == text)
     }
 
-    @Test("a replica that is being filled does not count as in sync")
+    @Test("the status shows a replica that is still catching up as syncing, and does not count it as in sync")
     func filling() {
         let status = Self.status { $0.replicaNodes = [.init(name: "n2", isInSync: false, batch: 3)] }
         let text = ReplicasSection(status).text

@@ -309,7 +309,7 @@ struct StatusTests {
     }
 
     @Test(
-        "durations are printed with their two largest units",
+        "the status text prints a duration in its two largest units",
         arguments: [(0, "0 s"), (59, "59 s"), (60, "1 min"), (3_600, "1 h"), (90_061, "1 d 1 h"), (86_460, "1 d")]
     )
     func duration(seconds: Int, text: String) {
@@ -317,7 +317,7 @@ struct StatusTests {
     }
 
     @Test(
-        "sizes are printed with one decimal place",
+        "the status text prints sizes from 1 KiB upward in binary units with one decimal place",
         arguments: [
             (0 as UInt64, "0 B"), (1_023, "1023 B"), (1_024, "1.0 KiB"), (1_048_575, "1023.9 KiB"),
             (1 << 20, "1.0 MiB"),
