@@ -75,7 +75,7 @@ struct EncoderTests {
         }
     }
 
-    @Test("MQTT 3 receivers get no properties")
+    @Test("a PUBLISH that is encoded for MQTT 3.1.1 omits its properties")
     func withoutProperties() {
         let header = PublishHeader(version: .v311, qos: .atMostOnce, messageExpiryInterval: 1, topicAlias: 1)
         var buffer = ByteBuffer()
@@ -156,7 +156,7 @@ struct EncoderTests {
         }
     }
 
-    @Test("a packet that cannot be written leaves the buffer as it was")
+    @Test("encoding an invalid packet throws and leaves the buffer unchanged")
     func failure() {
         let long = String(repeating: "x", count: 65_536)
         let impossible: [Packet] = [

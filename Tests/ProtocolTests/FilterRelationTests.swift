@@ -53,7 +53,7 @@ struct FilterRelationTests {
         return all.filter { !$0.isEmpty }.map { $0.joined(separator: "/") }.filter { !$0.isEmpty }
     }
 
-    @Test("coverage, overlap and intersection agree with a brute-force check of every topic")
+    @Test("coverage, overlap and intersection of two topic filters agree with a brute-force check of every topic")
     func bruteForce() {
         let filters = Self.texts(["a", "", "$a", "+", "#"], count: 3).filter { TopicFilter.isValid($0) }
         // One level more than the filters have, and a level that no filter names.

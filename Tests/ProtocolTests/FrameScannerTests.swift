@@ -4,7 +4,7 @@ import Testing
 @Suite("Finding packets in bytes")
 struct FrameScannerTests {
     @Test(
-        "the smallest and largest remaining length of each encoded size are read",
+        "the packet scanner reads the boundary values of a Remaining Length of one to four bytes",
         arguments: [
             (0, "30 00"), (127, "30 7F"), (128, "30 80 01"), (16_383, "30 FF 7F"), (16_384, "30 80 80 01"),
             (2_097_151, "30 FF FF 7F"), (2_097_152, "30 80 80 80 01"),
@@ -32,19 +32,19 @@ struct FrameScannerTests {
         #expect(error?.reason == .malformedPacket)
     }
 
-    @Test("a length with a superfluous byte is marked")
+    @Test("the packet scanner reports whether a Remaining Length is encoded in the fewest bytes possible")
     func superfluousByte() throws {
         #expect(try scan(bytes("C0 80 00"))?.hasMinimalLength == false)
         #expect(try scan(bytes("C0 80 80 80 00"))?.hasMinimalLength == false)
         #expect(try scan(bytes("C0 00"))?.hasMinimalLength == true)
     }
 
-    @Test("a packet type of 0 is refused by its first byte")
+    @Test("a packet of type 0 is refused as malformed from its first byte alone")
     func typeZero() {
         #expect(outcome { () throws(ProtocolError) in try scan([0x0F]) }.error?.reason == .malformedPacket)
     }
 
-    @Test("a packet above the limit is refused by its header")
+    @Test("a packet above the maximum packet size is refused from its fixed header alone")
     func aboveLimit() throws {
         let error = outcome { () throws(ProtocolError) in try scan(bytes("30 FF FF FF 7F"), limit: 268_435_459) }.error
         #expect(error?.reason == .packetTooLarge)
@@ -77,7 +77,7 @@ struct FrameScannerTests {
         }
     }
 
-    @Test("a partial packet at the end of the input is not returned")
+    @Test("the packet scanner does not return a partial packet at the end of its input")
     func wholePackets() throws {
         let input = bytes("C0 00 30 03 0001")
         #expect(try scan(input)?.end == 2)

@@ -5,12 +5,15 @@ import Testing
 
 @Suite("Packets of the specification")
 struct GoldenPacketTests {
-    @Test("bytes of the specification decode to the packet", arguments: GoldenPacket.all)
+    @Test("the bytes of each reference packet decode to the expected packet", arguments: GoldenPacket.all)
     func decoding(_ golden: GoldenPacket) throws {
         #expect(try decode(golden.input, golden.version, from: golden.sender) == golden.packet)
     }
 
-    @Test("the packet encodes to the bytes of the specification", arguments: GoldenPacket.all.filter(\.isCanonical))
+    @Test(
+        "each reference packet encodes to the bytes that the specification prescribes",
+        arguments: GoldenPacket.all.filter(\.isCanonical)
+    )
     func encoding(_ golden: GoldenPacket) throws {
         #expect(try encode(golden.packet, golden.version) == golden.input)
     }

@@ -135,7 +135,7 @@ struct PropertyRuleTests {
         }
     }
 
-    @Test("an identifier that is not one of the 27 is refused everywhere")
+    @Test("an unknown property identifier is refused as malformed in every packet that has properties")
     func unknown() {
         let known = Set(Self.samples.map(\.identifier))
         #expect(known.count == 27)

@@ -50,7 +50,7 @@ struct PublicCodecTests {
         return error
     }
 
-    @Test("a packet is encoded and decoded as the specification says")
+    @Test("the public codec encodes a PUBLISH to the expected bytes and decodes it back")
     func knownBytes() throws {
         var buffer = ByteBuffer()
         try Self.publish.encode(into: &buffer, version: .v5)
@@ -130,7 +130,7 @@ struct PublicCodecTests {
         #expect(buffer.readableBytes == 131)
     }
 
-    @Test("an invalid packet is not encoded")
+    @Test("encoding an invalid packet throws an error with the matching reason code")
     func unencodable() {
         let wildcard = Publish(topic: "a/#", payload: ByteBuffer())
         #expect(Self.encodingError(.publish(wildcard))?.reason == .topicNameInvalid)

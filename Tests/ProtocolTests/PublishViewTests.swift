@@ -17,7 +17,7 @@ struct PublishViewTests {
         return Array(buffer: buffer)
     }
 
-    @Test("a view gives the offsets of all parts of a PUBLISH")
+    @Test("the view of a PUBLISH locates its topic, properties and payload, and gives its header fields")
     func parts() throws {
         let view = try #require(try publishView(Self.full, .v5, from: .server))
         #expect(Self.full[view.topic] == ArraySlice("a/b".utf8))

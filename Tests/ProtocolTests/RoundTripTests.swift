@@ -4,7 +4,11 @@ import Testing
 
 @Suite("Packets written and read again")
 struct RoundTripTests {
-    @Test("a generated packet survives a round trip", arguments: ProtocolVersion.allCases, [Sender.client, .server])
+    @Test(
+        "a randomly generated packet is unchanged after encoding and decoding",
+        arguments: ProtocolVersion.allCases,
+        [Sender.client, .server]
+    )
     func generated(_ version: ProtocolVersion, _ sender: Sender) throws {
         var generator = PacketGenerator(seed: 0x5EED + UInt64(version.rawValue))
         for round in 0..<2_000 {
@@ -16,7 +20,7 @@ struct RoundTripTests {
     }
 
     @Test(
-        "many packets in one buffer are found one after another",
+        "the packet scanner finds all of many packets in one buffer, in order",
         arguments: ProtocolVersion.allCases,
         [Sender.client, .server]
     )
@@ -37,7 +41,7 @@ struct RoundTripTests {
         #expect(offset == input.count)
     }
 
-    @Test("a stream gives the same packets wherever it is split", arguments: ProtocolVersion.allCases)
+    @Test("a byte stream decodes to the same MQTT packets wherever it is split", arguments: ProtocolVersion.allCases)
     func splits(_ version: ProtocolVersion) throws {
         let golden = GoldenPacket.all.filter { $0.version == version && $0.sender == .client }
         let input = golden.flatMap(\.input)

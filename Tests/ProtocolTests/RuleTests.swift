@@ -176,7 +176,7 @@ struct RuleTests {
     ]
 
     @Test(
-        "a broken rule is named and has its reason code",
+        "an invalid packet is refused with the reason code and the MQTT requirement that it violates",
         arguments: connect + publish + acknowledgements + requests + others
     )
     func brokenRules(_ example: Mistake) throws {

@@ -21,7 +21,7 @@ struct TopicTests {
         #expect(!TopicName.isValid(name))
     }
 
-    @Test("a topic of 65,535 bytes is the longest")
+    @Test("a topic name or filter of 65,535 bytes is valid, and a longer one is not")
     func longest() {
         #expect(TopicName.isValid(String(repeating: "a", count: 65_535)))
         #expect(!TopicName.isValid(String(repeating: "a", count: 65_536)))
@@ -39,7 +39,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a wildcard that is a whole level is valid",
+        "a topic filter is valid if each of its wildcards occupies a whole level",
         arguments: [
             "#", "+", "/", "/+", "+/+", "a/#", "/#", "+/a/#", "a/+/b", "$SYS/#", "$share", "$shared/#", "a//#",
         ]
@@ -49,7 +49,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a wildcard that is not a whole level is refused",
+        "a topic filter that is empty or contains NUL or a misplaced wildcard is invalid",
         arguments: ["", "a#", "#a", "a/#/b", "#/", "##", "a+", "+a", "a/b+", "a/+b/c", "++", "a\0b", "+#", "#+"]
     )
     func badWildcards(_ filter: String) {

@@ -26,7 +26,7 @@ struct UTF8Tests {
     }
 
     @Test(
-        "ill-formed text is refused at any position",
+        "a string is refused if it contains NUL or ill-formed UTF-8 at any position",
         arguments: [
             "00", "80", "BF", "C0 80", "C1 BF", "C2", "C2 41", "E0 80 80", "E0 9F BF", "E2 82", "ED A0 80", "ED BF BF",
             "F0 80 80 80", "F0 8F BF BF", "F0 9F A6", "F4 90 80 80", "F5 80 80 80", "FE", "FF", "E2 41 80",
@@ -86,7 +86,7 @@ struct UTF8Tests {
         }
     }
 
-    @Test("a byte order mark is kept")
+    @Test("a byte order mark at the start of a topic is preserved when a PUBLISH is decoded")
     func byteOrderMark() throws {
         let input = bytes("30 06 0004 EF BB BF 61")
         guard case .publish(let publish)? = try decode(input, .v311) else {

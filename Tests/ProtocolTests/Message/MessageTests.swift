@@ -20,7 +20,7 @@ struct MessageTests {
         #expect(Message("a/b", ByteBuffer()).text.isEmpty)
     }
 
-    @Test("a change of a copy's properties leaves the original as it is")
+    @Test("changing the properties of a copy of a message leaves the original unchanged")
     func copies() {
         var first = Message("t", "x")
         first.properties.contentType = "text/plain"
@@ -44,7 +44,7 @@ struct MessageTests {
         #expect(first.properties.isEmpty)
     }
 
-    @Test("setting a user property replaces all of that name at the first position, and nil removes them")
+    @Test("setting a message's user property replaces all values of that name, and setting nil removes them")
     func userProperties() {
         var message = Message("t", "x")
         message.properties.userProperties = [

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Changes of clients")
 struct ClientChangeTests {
-    @Test("the client change callback reports connect, disconnect and session end in order, with the events' text")
+    @Test("the client change callback reports a connect, a disconnect and the end of the session in that order")
     func order() async throws {
         try await TestBroker.run { broker in
             let reported = Mutex<[String]>([])

@@ -44,7 +44,7 @@ struct EventReaderTests {
         #expect(late.events.isEmpty)
     }
 
-    @Test("a cancelled task stops reading, whether or not it is waiting for an event")
+    @Test("a cancelled task stops reading broker events, whether or not it is waiting for one")
     func cancelled() async throws {
         try await TestBroker.run { broker in
             let events = broker.broker.events(.connected)

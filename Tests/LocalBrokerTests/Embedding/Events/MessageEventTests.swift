@@ -57,7 +57,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("an acknowledgement event comes once, on a successful PUBACK at QoS 1 or PUBREC at QoS 2")
+    @Test("an acknowledgement event is reported once per message, on a successful PUBACK or PUBREC")
     func acknowledged() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events(.acknowledged))
@@ -79,7 +79,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("subscription events carry their options, and retained events their topic")
+    @Test("a subscribe event carries the subscription's options, and a retained-message event carries the topic")
     func subscriptions() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events([.subscriptions, .retained]))

@@ -30,7 +30,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("messages are queued for an offline client, including those of a share group")
+    @Test("subscriptions made on an offline client's behalf, including shared ones, queue messages for it")
     func offline() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", isPersistent: true)
@@ -88,7 +88,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("subscribing returns error codes for an unknown client and on a stopped broker")
+    @Test("subscribing on a client's behalf returns error codes if the client is unknown or the broker has stopped")
     func unknown() async throws {
         let broker = try await Broker.start(configuration: .test())
         #expect(

@@ -130,7 +130,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("the unsubscribe hook can accept, drop, refuse and disconnect")
+    @Test("the unsubscribe hook can allow, ignore or refuse the removal of a filter, or disconnect the client")
     func unsubscribe() async throws {
         let configuration = BrokerConfiguration.hooked {
             $0.hooks.unsubscribe = { filter, _ in

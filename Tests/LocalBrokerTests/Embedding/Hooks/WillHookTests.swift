@@ -32,7 +32,7 @@ struct WillHookTests {
     ]
 
     @Test(
-        "a will passes the hook when its client connects, and is published as the hook changed it",
+        "a will is published as the publish hook changed it, or not at all if the hook dropped it",
         arguments: [0, 1]
     )
     func wills(form: Int) async throws {

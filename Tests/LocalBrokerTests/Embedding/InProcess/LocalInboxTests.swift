@@ -26,7 +26,7 @@ struct LocalInboxTests {
         return texts
     }
 
-    @Test("a shard's inbox joins consecutive batches of one in-process publisher unless they need a receipt")
+    @Test("a shard's inbox merges consecutive batches of an in-process publisher unless it waits for their result")
     func joining() async {
         let inbox = LocalInbox()
         for (text, publisher, waits) in [

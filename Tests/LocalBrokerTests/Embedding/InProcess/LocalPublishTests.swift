@@ -98,7 +98,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a message that cannot be retained is refused at every QoS and reaches no subscriber")
+    @Test("a retained in-process message is refused and reaches no subscriber if the retained store is full")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             try await broker.broker.publish(Message("a", "kept", retain: true))
@@ -189,7 +189,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("in-process publishing waits while a peer's link is congested, and a stop does not lose the message")
+    @Test("an in-process message waits while a peer's link is congested, and is sent even if the broker stops")
     func congestion() async throws {
         for stops in [false, true] {
             try await TestBroker.run { broker in

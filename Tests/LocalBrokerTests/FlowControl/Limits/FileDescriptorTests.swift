@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The limit on open files")
 struct FileDescriptorTests {
-    @Test("the file limit can be raised, and the connection limit stays below it")
+    @Test("raising the file descriptor limit never lowers it, and the connection limit stays below it")
     func raise() {
         let before = FileDescriptors.limit ?? .max
         FileDescriptors.raiseLimit()

@@ -262,7 +262,7 @@ struct MessageLimitTests {
         #expect(!other.connection.isStalled)
     }
 
-    @Test("under drop-oldest, a full queue keeps the newest messages", arguments: [true, false])
+    @Test("with the drop-oldest policy, a client's full queue keeps the newest messages", arguments: [true, false])
     func dropOldest(isOffline: Bool) async throws {
         try await TestBroker.run(
             .test {
@@ -287,7 +287,7 @@ struct MessageLimitTests {
         }
     }
 
-    @Test("under the disconnect policy, a full queue disconnects with 0x97 and keeps the session")
+    @Test("with the disconnect policy, a client whose queue is full is disconnected with 0x97 but keeps its session")
     func disconnect() async throws {
         try await TestBroker.run(
             .test {
@@ -311,7 +311,7 @@ struct MessageLimitTests {
         }
     }
 
-    @Test("drop-oldest also applies to QoS 0 messages buffered in a connection")
+    @Test("with the drop-oldest policy, a slow subscriber loses older QoS 0 messages and receives the newest")
     func dropOldestQoS0() async throws {
         try await TestBroker.run(
             .test {

@@ -108,7 +108,7 @@ struct ProcessMemoryTests {
         #expect(ProcessMemory.limit(in: text) == bytes)
     }
 
-    @Test("the high-water mark is a number of bytes, a share of the limit, or off")
+    @Test("the memory high-water mark can be set in bytes, set as a fraction of the memory limit, or turned off")
     func mark() {
         #expect(BrokerConfiguration.MemoryMark.off.bytes(ofLimit: 1000) == nil)
         #expect(BrokerConfiguration.MemoryMark.bytes(77).bytes(ofLimit: nil) == 77)
@@ -117,7 +117,7 @@ struct ProcessMemoryTests {
     }
 
     #if os(Linux)
-    @Test("on Linux, the resident size and the limit can be read")
+    @Test("on Linux, the process's resident memory size and memory limit can be read")
     func real() throws {
         let resident = try #require(ProcessMemory.residentBytes())
         let limit = try #require(ProcessMemory.limitBytes())

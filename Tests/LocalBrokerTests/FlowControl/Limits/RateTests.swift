@@ -68,7 +68,7 @@ struct FlapDetectorTests {
         }
     }
 
-    @Test("flapping by one user does not affect another with the same client ID")
+    @Test("a user who is refused for connecting too often does not block another user with the same client ID")
     func users() {
         var detector = self.detector()
         #expect(self.connects(&detector, user: "bob", at: 0, 0, 0, 0) == [true, true, true, false])

@@ -6,7 +6,7 @@ import Testing
 struct RetainedStoreTests {
     let store = RetainedStore()
 
-    @Test("the store holds the latest value of a topic")
+    @Test("the retained store keeps only the latest message of a topic")
     func holds() {
         #expect(self.store.set("a/b", "one", stamp: 1) == .stored)
         #expect(self.store.set("a/b", "two", stamp: 2) == .stored)
@@ -136,7 +136,7 @@ struct RetainedExpiryTests {
         #expect(self.store.topics("a", now: 100) == [])
     }
 
-    @Test("a tombstone that is kept for an absent member blocks old values without changing the digests")
+    @Test("a tombstone kept for an offline node blocks older retained messages without changing the store's digests")
     func dormant() {
         self.store.setKeepsTombstones(true)
         self.store.set("cleared", "", stamp: 2)

@@ -105,7 +105,7 @@ struct RoutingChangeTests {
         #expect(self.table.statistics().routeCount == 0)
     }
 
-    @Test("subscribing again replaces the route")
+    @Test("subscribing again to the same filter replaces its route in the routing table")
     func replaces() {
         self.table.apply([.add("a", sessionID(1)), .add("a", sessionID(1), qos: 2)])
         #expect(self.table.reader(0).look("a").map(\.options.qos) == [2])

@@ -17,7 +17,7 @@ final class EventLog: Sendable {
 
 @Suite("Routing table: publication")
 struct RoutingPublicationTests {
-    @Test("without active readers, a routing batch is reported, published and quiesced at once, in that order")
+    @Test("without active readers, a routing batch calls its observer, published and quiesced callbacks in order")
     func immediate() {
         let table = RoutingTable(readers: 2, seed: 1)
         let log = EventLog()

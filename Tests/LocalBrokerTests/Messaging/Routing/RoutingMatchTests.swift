@@ -77,7 +77,7 @@ struct RoutingMatchTests {
         #expect(table.reader(0).subscribers("").isEmpty)
     }
 
-    @Test("a topic that matches three filters of one subscriber yields three routes, each in its own run")
+    @Test("a topic that matches three filters of one subscriber yields a separate route for each filter")
     func overlapping() {
         let table = RoutingTable(readers: 1, seed: 7)
         let reader = table.reader(0)

@@ -107,7 +107,7 @@ struct RoutingRandomTests {
     }
 
     @Test(
-        "after thousands of random operations, the table agrees with the reference model",
+        "after thousands of random operations, the routing table matches topics like a reference model",
         arguments: TestEnvironment.scaled([1], full: [1, 2, 3, 4] as [UInt64])
     )
     func comparesWithModel(seed: UInt64) {

@@ -138,7 +138,7 @@ struct ShareChooserTests {
     }
 
     @Test(
-        "the hash share strategy is consistent and proportional across nodes, and moves only a leaving node's keys"
+        "with the hash share strategy, all nodes choose the same node for a key, in proportion to its members"
     )
     func hash() {
         let members: [UInt32] = [2, 4, 10]

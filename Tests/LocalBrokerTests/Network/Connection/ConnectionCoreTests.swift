@@ -72,7 +72,7 @@ struct ConnectionCoreTests {
         }
     }
 
-    @Test("a client times out only if a second check also finds it idle for too long")
+    @Test("a client exceeds its keep alive only if two consecutive checks find it idle for too long")
     func doubt() {
         var core = self.core(.connected)
         let start = NIODeadline.uptimeNanoseconds(5)

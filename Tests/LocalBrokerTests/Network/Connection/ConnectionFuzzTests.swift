@@ -11,7 +11,7 @@ import Testing
 /// `DUNLIN_FUZZ_SEED=n DUNLIN_FUZZ_INPUTS=1`.
 @Suite("Connections under a fuzzer")
 struct ConnectionFuzzTests {
-    @Test("random packets in random order never make the broker violate its rules")
+    @Test("random packets in random order never make the broker violate a protocol rule or an invariant")
     func anything() throws {
         let firstSeed = TestEnvironment.number("DUNLIN_FUZZ_SEED")
         let inputsMax = TestEnvironment.number("DUNLIN_FUZZ_INPUTS")

@@ -54,7 +54,7 @@ struct QueuePacingTests {
         #expect(delays.contains { $0 > .zero } == (interval < 10))
     }
 
-    @Test("moving a queue between a replica and the database never lowers the limits")
+    @Test("the offline queue limit does not fall while a migrating queue temporarily takes extra disk space")
     func moving() {
         var space = QueueSpace()
         func limit(at minute: Int, own: Int, replica: Int, isDeleting: Bool = false) -> Int {
@@ -70,7 +70,7 @@ struct QueuePacingTests {
         #expect(limit(at: 34, own: 350, replica: 0) == 250)
     }
 
-    @Test("queue limits follow a lasting loss of space, but not a brief one")
+    @Test("the offline queue limit falls after a lasting loss of free disk space, but not after a brief one")
     func space() {
         var space = QueueSpace()
         space.onDatabase(size: 0, used: 0, free: 1_000_000, now: Self.time(0))

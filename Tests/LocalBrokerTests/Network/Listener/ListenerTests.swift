@@ -48,7 +48,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("the log names the flags by which an anonymous client was refused")
+    @Test("the reason for refusing an anonymous client names the command-line flags that would allow it")
     func refusal() throws {
         let access = try AccessControl(.test())
         let request = AuthenticationRequest(clientID: "a", version: .v5, remoteAddress: nil, listener: "wss")

@@ -85,7 +85,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a client's certificate is verified according to the listener's mode",
+        "an expired or untrusted client certificate is refused, and a missing one only if it is required",
         arguments: [
             (.none, .nothing, true, nil), (.none, .valid, true, nil),
             (.optional, .nothing, true, nil), (.optional, .valid, true, "meter 7"),
@@ -305,7 +305,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a connection that never starts or finishes the handshake is closed by the timeout",
+        "a connection that never starts or finishes the TLS handshake is closed after the connect timeout",
         arguments: [0, 1, 3, 100]
     )
     func slowHandshake(length: Int) async throws {
@@ -320,7 +320,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("garbage after the handshake closes the connection, and the will is published")
+    @Test("invalid data after the TLS handshake closes the connection, and the client's will is published")
     func garbageAfterHandshake() async throws {
         try await TestCertificates.runBroker { _, broker in
             let watcher = try await broker.connect("w", prepare: TestTransport.tls())
@@ -353,7 +353,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("responses to packets before DISCONNECT arrive, and TLS closes cleanly")
+    @Test("a TLS client receives the responses to packets sent before its DISCONNECT, and then a clean close")
     func disconnect() async throws {
         try await TestCertificates.runBroker { _, broker in
             let wire = try await TestWire(to: broker.address, prepare: TestTransport.tls())
@@ -389,7 +389,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("a client that does not read costs no more memory over TLS than its limit")
+    @Test("the backlog of a TLS client that does not read stays within its queue's byte limit")
     func slowReader() async throws {
         try await TestCertificates.runBroker(.test { $0.maximumQueuedBytes = 256 * 1024 }) { _, broker in
             let slow = try await broker.connect("slow", prepare: TestTransport.tls())

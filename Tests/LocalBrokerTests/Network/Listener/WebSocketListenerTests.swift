@@ -40,7 +40,10 @@ struct WebSocketListenerTests {
 
     // MARK: The request
 
-    @Test("a refused upgrade gets an HTTP error, and is closed and counted", arguments: [(404, "/x"), (426, "/mqtt")])
+    @Test(
+        "a refused WebSocket upgrade gets an HTTP error, is counted as a failure, and closes the connection",
+        arguments: [(404, "/x"), (426, "/mqtt")]
+    )
     func refused(status: Int, path: String) async throws {
         try await Self.run { broker in
             let wire = try await TestWire(to: broker.address)
@@ -52,7 +55,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("if access depends on the address, a foreign WebSocket origin is refused and told which setting allows it")
+    @Test("a WebSocket upgrade from a public origin is refused by default with a 403 that names --ws-origin")
     func strangePage() async throws {
         try await Self.run { broker in
             for (origin, status) in [("http://evil.example", 403), ("http://127.0.0.1:8083", 101)] {
@@ -81,7 +84,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("an incomplete upgrade request is closed by the timeout")
+    @Test("a connection with an incomplete WebSocket upgrade request is closed after the connect timeout")
     func slowRequest() async throws {
         try await Self.run(.test { $0.connectTimeoutSeconds = 1 }) { broker in
             let wire = try await TestWire(to: broker.address)
@@ -193,7 +196,7 @@ struct WebSocketListenerTests {
     ]
 
     @Test(
-        "an invalid frame closes with its status code, and only the frames before it are processed",
+        "an invalid WebSocket frame closes the connection, and only the frames before it are processed",
         arguments: mistakes
     )
     func mistake(mistake: Mistake) async throws {
@@ -215,7 +218,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("packets may span frames and share them, with pings between the fragments")
+    @Test("MQTT packets are reassembled from WebSocket fragments, even with pings between the fragments")
     func fragments() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)

@@ -202,7 +202,7 @@ struct WebSocketRequestTests {
         return Self.valid("GET /mqtt HTTP/1.1", ["X": String(repeating: "x", count: length - empty.utf8.count)])
     }
 
-    @Test("each request gets its status, however it is split into reads", arguments: cases)
+    @Test("a WebSocket upgrade request gets the expected HTTP status, however it is split into reads", arguments: cases)
     func decision(of example: Case) throws {
         let bytes = Array(example.request.utf8)
         for size in [bytes.count, bytes.count < 1000 ? 1 : 61] {
@@ -228,7 +228,7 @@ struct WebSocketRequestTests {
     }
 
     /// The example in RFC 6455, 1.3.
-    @Test("the response has the accept key and the client's first supported subprotocol")
+    @Test("a WebSocket upgrade response has the accept key and the client's first supported subprotocol")
     func response() throws {
         #expect(WebSocketRequest.acceptKey(TestWebSocket.key) == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
         let request = Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "x, mqttv3.1, mqtt"])

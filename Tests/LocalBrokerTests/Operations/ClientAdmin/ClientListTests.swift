@@ -89,7 +89,7 @@ struct ClientListTests {
         let isReached = Atomic<Bool>(false)
     }
 
-    @Test("paging lists every existing client exactly once while clients reconnect")
+    @Test("paging through the client list returns every existing client exactly once while clients reconnect")
     func moving() async throws {
         try await TestBroker.run { broker in
             let ids = (10..<30).map { "c\($0)" }

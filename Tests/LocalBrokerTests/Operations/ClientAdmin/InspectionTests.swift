@@ -111,7 +111,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("stored temporary bans keep their remaining time, and expired ones are released by the next change")
+    @Test("a temporary ban that is restored from storage lasts only for its remaining time")
     func temporaryBanRestored() {
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
         let (current, expired) = (ClientID(text: "\u{e9}"), ClientID(text: "e\u{301}"))

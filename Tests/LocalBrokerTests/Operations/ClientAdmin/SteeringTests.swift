@@ -10,7 +10,7 @@ import Testing
 struct SteeringTests {
     // MARK: Disconnecting
 
-    @Test("a disconnected client gets the reason, text and server reference, and keeps its session")
+    @Test("a client that is disconnected through the API gets the given reason and server, and keeps its session")
     func disconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", isPersistent: true)
@@ -62,7 +62,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("strings that are invalid in DISCONNECT are omitted, and an invalid reason code is replaced")
+    @Test("disconnecting a client through the API omits invalid strings and replaces an invalid reason code")
     func invalid() async throws {
         try await TestBroker.run { broker in
             let long = String(repeating: "x", count: 65_536)

@@ -23,7 +23,7 @@ struct SystemTopicBrokerTests {
         return values
     }
 
-    @Test("the first client receives the $SYS values as retained QoS 0 messages")
+    @Test("the first client to subscribe to $SYS receives its values as retained QoS 0 messages")
     func retained() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -103,7 +103,7 @@ struct SystemTopicBrokerTests {
         await inner.stop()
     }
 
-    @Test("the status counts clients, sessions, subscriptions, queues, packets and payloads")
+    @Test("the broker status counts clients, subscriptions, queued and retained messages, packets and bytes")
     func status() async throws {
         try await TestBroker.run { broker in
             let before = try await broker.broker.status()

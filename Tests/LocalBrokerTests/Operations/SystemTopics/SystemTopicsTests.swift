@@ -62,7 +62,7 @@ struct SystemTopicsTests {
         #expect(Self.value("clients/active", in: empty) == "1")
     }
 
-    @Test("load averages are rates per minute, even before a full window has passed")
+    @Test("$SYS load averages are computed as exponentially weighted rates per minute")
     func load() {
         var topics = SystemTopics()
         var status = BrokerStatus()

@@ -11,7 +11,7 @@ struct ClientTraceTests {
         TracedPacket(time: 0, direction: .toClient, type: "PUBLISH", size: size)
     }
 
-    @Test("packets beyond the rate limit are counted as missed, and the others stay in order")
+    @Test("a client trace counts packets beyond its rate limit as missed, and keeps the others in order")
     func bounds() {
         let start = NIODeadline.uptimeNanoseconds(10_000_000_000)
         let trace = ClientTrace(now: start)
@@ -25,7 +25,7 @@ struct ClientTraceTests {
         #expect(trace.isWanted(now: start + .seconds(14)) && !trace.isWanted(now: start + .seconds(16)))
     }
 
-    @Test("the number of traces is limited, and an unread trace is evicted for a new one")
+    @Test("at the limit of client traces, a new one is refused until an unread one has timed out")
     func few() {
         let start = NIODeadline.uptimeNanoseconds(10_000_000_000)
         let traces = ClientTraces()
@@ -35,7 +35,7 @@ struct ClientTraceTests {
         #expect(traces.open(ClientID(text: "x"), now: start + ClientTrace.pollTimeout)?.isNew == true)
     }
 
-    @Test("a trace records packets in both directions from the first request on, even across a reconnect")
+    @Test("a client trace records packets in both directions once it is started, even across a reconnect")
     func packets() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", isPersistent: true)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Connecting")
 struct ConnectTests {
-    @Test("a client of each version is connected", arguments: [ProtocolVersion.v31, .v311, .v5])
+    @Test("the broker accepts a client of MQTT 3.1, 3.1.1 or 5", arguments: [ProtocolVersion.v31, .v311, .v5])
     func versions(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let (client, response) = try await broker.connected(.test("a", version))

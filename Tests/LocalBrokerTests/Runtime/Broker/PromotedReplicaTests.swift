@@ -41,7 +41,7 @@ struct PromotedReplicaTests {
     }
 
     @Test(
-        "a session whose client may still be connected to the primary does not end before wills are due",
+        "a promoted replica postpones a session's expiry while its client may still be connected to the primary",
         arguments: [0, 300] as [UInt32],
         [0, 60] as [UInt32]
     )
@@ -70,7 +70,10 @@ struct PromotedReplicaTests {
         }
     }
 
-    @Test("wills are postponed if the primary may be alive and publish them itself", arguments: [0, 300])
+    @Test(
+        "a promoted replica postpones wills while the primary may be alive and publish them itself",
+        arguments: [0, 300]
+    )
     func wills(heldSeconds: UInt32) async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(

@@ -63,7 +63,7 @@ struct PropertyTests {
 
     // MARK: Topic aliases of clients
 
-    @Test("an alias refers to the topic most recently assigned to it")
+    @Test("a topic alias refers to the topic that the publisher most recently assigned to it")
     func inboundAlias() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
@@ -85,7 +85,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("an alias above the maximum gets 0x94, and one from an earlier connection is a protocol error")
+    @Test("a topic alias is refused if it exceeds the maximum or was defined on an earlier connection")
     func wrongAlias() async throws {
         try await TestBroker.run { broker in
             func send(_ client: TestClient, _ topic: String, _ alias: UInt16) async throws {

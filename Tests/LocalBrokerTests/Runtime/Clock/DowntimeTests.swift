@@ -8,7 +8,7 @@ struct DowntimeTests {
     private let day: UInt64 = 86_400_000
     private let brief: UInt64 = 300_000
 
-    @Test("downtime counts towards session expiry only once the date is stable and no peer contradicts it")
+    @Test("downtime counts towards session expiry only once the system date is stable and no peer contradicts it")
     func confirmation() {
         let date = self.last + 400 * self.day
         var downtime = Downtime(lastDate: self.last, date: date)

@@ -64,7 +64,7 @@ struct ACLFileTests {
         #expect(try topics("eve", "c9") == [])
     }
 
-    @Test("a deny rule wins whether it comes before or after an allow rule")
+    @Test("an ACL deny rule overrides an allow rule, whether it comes before or after it")
     func deny() throws {
         for text in ["topic a/#\ntopic deny a/b/#\n", "topic deny a/b/#\ntopic a/#\n"] {
             let rules = try self.rules(text)
@@ -146,7 +146,7 @@ struct ACLFileTests {
         #expect(self.publishes(other, "a/c2/open"))
     }
 
-    @Test("a rule that begins with a wildcard does not match topics that begin with $")
+    @Test("an ACL rule that begins with a wildcard does not match topics that begin with $")
     func system() throws {
         let rules = try self.rules("topic #\n")
         #expect(!self.subscribes(rules, "$SYS/#"))

@@ -214,7 +214,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("overload disconnects an MQTT 3 publisher that expects an acknowledgement, and refuses a will as busy")
+    @Test("an overloaded authorizer disconnects an MQTT 3 publisher at QoS 1, but not at QoS 0")
     func overloadInMQTT3() async throws {
         try await self.run(\.access.maximumPendingDecisions, 0) { broker, _ in
             let client = try await broker.connect("p", .v311)
@@ -241,7 +241,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a will is authorized when its client connects")
+    @Test("a client is refused at CONNECT if the authorizer denies its will")
     func will() async throws {
         try await self.run { broker, _ in
             var connect = Connect.test("c1", will: Will(topic: "no", payload: []))

@@ -42,7 +42,7 @@ struct CertificateLoginTests {
         return (client, response.reason)
     }
 
-    @Test("the certificate's name overrides the user name in CONNECT and needs no password")
+    @Test("a client certificate's name overrides the user name in CONNECT, and the password is not checked")
     func name() async throws {
         for passwords in [false, true] {
             try await self.run(.required, passwords: passwords) { certificates, broker in
@@ -58,7 +58,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("a certificate without a name is refused where one is required")
+    @Test("a listener that requires client certificates refuses one without a name")
     func noName() async throws {
         try await self.run(.required) { certificates, broker in
             let (_, reason) = try await self.response(broker, certificates.sign(nil), .test("a"))

@@ -58,7 +58,7 @@ struct DecisionPoolTests {
         return self.events.all
     }
 
-    @Test("one address may fill the decision pool, but its newest requests are evicted when others need room")
+    @Test("when one address fills the pool of pending access decisions, its newest are evicted for other addresses")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }

@@ -122,7 +122,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("address bans work without users, and expire")
+    @Test("an address ban disconnects and refuses anonymous clients until it expires or is deleted")
     func addressBan() async throws {
         try await TestBroker.run(.test()) { broker in
             try await broker.change(.ban(.address, "127.0.0.1", seconds: 1), .ban(.address, "10.0.0.0/8"), at: 1000)
@@ -301,7 +301,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("re-authentication keeps the roles, and a new password still disconnects")
+    @Test("a client that re-authenticates keeps its roles, and is still disconnected when its password changes")
     func reauthentication() async throws {
         try await self.run { broker in
             let scram = SCRAMClient(user: "alice", password: "alicepw")
@@ -330,7 +330,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a user must retry while one of its roles is missing, and loses no messages")
+    @Test("a user whose role has not replicated yet is refused as busy until it arrives, and loses no messages")
     func missingRole() async throws {
         try await self.run { broker in
             let alice = try await broker.user("alice", isPersistent: true)
@@ -356,7 +356,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a promoted replica applies the user deletions and roles that its host knows")
+    @Test("a promoted replica applies the user deletions and roles known to the node that runs it")
     func promotedReplica() async throws {
         try await self.run { broker in
             try await broker.change(.user("carol"), .deleteUser(name: "carol"), .user("carol"))
@@ -373,7 +373,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a joining node has the same SCRAM decoys, and ends no sessions of users that were added again")
+    @Test("a node that receives the user directory treats only users that were not added again as deleted")
     func joining() async throws {
         try await self.run { broker in
             try await broker.change(.deleteUser(name: "alice"), .user("alice"), .deleteUser(name: "bob"))

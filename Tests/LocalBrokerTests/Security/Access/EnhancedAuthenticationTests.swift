@@ -121,7 +121,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("an unknown or disabled method is refused with 0x8C")
+    @Test("an unknown or disabled authentication method is refused with 0x8C")
     func unknownMethod() async throws {
         try await self.run { broker, _ in
             try await broker.expectRefused(Self.connect(nil, method: "GS2-KRB5"), .badAuthenticationMethod)
@@ -232,7 +232,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("AUTH at the wrong time, or of another method, is a protocol error")
+    @Test("an AUTH packet that is out of sequence or names another authentication method is a protocol error")
     func reauthenticationOrder() async throws {
         try await self.run { broker, _ in
             for packet in [

@@ -82,7 +82,7 @@ struct LoginTests {
         }
     }
 
-    @Test("without authentication, credentials are ignored")
+    @Test("a broker with no authentication configured accepts a client regardless of its credentials")
     func open() async throws {
         try await TestBroker.run { broker in
             let (_, response) = try await broker.response(.credentials("alice", "x"))
@@ -127,7 +127,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a verified password is cached, even across a reload of the file")
+    @Test("a verified password stays cached after the password file is reloaded")
     func known() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(.access(passwords: files.writePasswords("alice", "bob"))) { broker in
@@ -198,7 +198,7 @@ struct LoginTests {
         }
     }
 
-    @Test("an authenticator accepts, refuses with its own reason, and passes on to the password file")
+    @Test("a custom authenticator can accept a client, refuse it, or leave the decision to the password file")
     func authenticator() async throws {
         try await TestFiles.run { files in
             let authenticator = TestAuthenticator { request in

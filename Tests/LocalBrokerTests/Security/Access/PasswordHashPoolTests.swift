@@ -74,7 +74,7 @@ struct PasswordHashPoolTests {
         for task in tasks { #expect(await task.value == true) }
     }
 
-    @Test("a hash that is cancelled while waiting is never computed")
+    @Test("a password hash whose task is cancelled while it waits for a thread is never computed")
     func cancelled() async throws {
         let pool = PasswordHashPool(threads: 1)
         let works = Works()

@@ -73,7 +73,7 @@ struct PasswordTests {
     private let alice = PasswordHash.make(password: "a", iterations: 4096)
     private let bob = PasswordHash.make(password: "b", iterations: 4096)
 
-    @Test("a password file finds its users and preserves its text")
+    @Test("a parsed password file returns each user's hash, and is written back unchanged")
     func file() throws {
         let text = "# people\n\nalice:\(self.alice)\nbob:\(self.bob)\n# end\n"
         let file = try PasswordFile(text)

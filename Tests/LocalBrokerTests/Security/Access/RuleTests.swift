@@ -61,7 +61,7 @@ struct RuleTests {
         }
     }
 
-    @Test("the identifier of a refused QoS 2 message is free at once")
+    @Test("the packet identifier of a QoS 2 message that the ACL denies can be reused at once")
     func freeIdentifier() async throws {
         try await self.run { broker, _ in
             let alice = try await broker.user("alice")
@@ -95,7 +95,7 @@ struct RuleTests {
         }
     }
 
-    @Test("anonymous clients get the rules before the first section, and the patterns")
+    @Test("an anonymous client gets the permissions of the ACL file's patterns and its rules before any section")
     func anonymous() async throws {
         try await self.run { broker, _ in
             let client = try await broker.connect("x")
@@ -197,7 +197,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a user replaces an anonymous client's session with a new one")
+    @Test("a user who connects with an anonymous client's ID disconnects that client and gets a new session")
     func anonymousGivesWay() async throws {
         try await self.run("topic read open/#\nuser alice\ntopic readwrite open/#\n") { broker, _ in
             let anonymous = try await broker.connect("c", isPersistent: true)
@@ -212,7 +212,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a shared subscription that the rules forbid is suspended")
+    @Test("a shared subscription is suspended when a reloaded ACL no longer allows it")
     func sharedNumbers() async throws {
         try await self.run { broker, files in
             let bob = try await broker.user("bob")

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Permissions for Sparkplug certificates")
 struct SparkplugRulesTests {
-    @Test("a deny rule from a login response or token hides the certificates that it names")
+    @Test("a deny rule from a login response or token hides the Sparkplug birth certificates that it matches")
     func orderedDenial() {
         let ordered = [(false, "$sparkplug/certificates/spBv1.0/lab/#"), (true, "spBv1.0/#")].map {
             OrderedRule(

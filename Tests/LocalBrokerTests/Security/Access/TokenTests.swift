@@ -217,7 +217,7 @@ struct TokenTests {
         }
     }
 
-    @Test("keys of a JSON Web Key Set are found by their identifier")
+    @Test("a JWT is verified only with the key that its key ID names in the JSON Web Key Set")
     func keySet() async throws {
         try await TestFiles.run { files in
             let (first, second) = (ES256PrivateKey(), ES256PrivateKey())
@@ -280,7 +280,7 @@ struct TokenTests {
 
     // MARK: Connecting
 
-    @Test("a token logs in its user with its permissions, unless it is expired or has the wrong key or user")
+    @Test("a valid JWT logs its user in with the token's permissions, and an invalid one is refused")
     func connect() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(Self.configuration(files)) { broker in

@@ -31,7 +31,7 @@ struct VerifiedPasswordsTests {
         #expect(!cache.contains([1], for: []))
     }
 
-    @Test("a node accepts a password that a peer has verified, and announces it only after it has been used there")
+    @Test("a node accepts a password that a peer has verified, but announces it only after a local login uses it")
     func sharing() {
         let (first, second) = (VerifiedPasswords(), VerifiedPasswords())
         first.insert([1], for: [self.hash])
