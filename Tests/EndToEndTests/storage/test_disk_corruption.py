@@ -140,7 +140,8 @@ def test_a_corrupt_file_causes_no_silent_loss_and_no_corrupt_delivery(crashed, t
     with ThreadPoolExecutor(TRIALS_AT_ONCE) as pool:
         results = []
         for number in range(batch * TRIALS_AT_ONCE, (batch + 1) * TRIALS_AT_ONCE):
-            folder, generator = tmp_path / str(number), random.Random(f"{seed} {number}")
+            # A longer name can push the control socket's path beyond its limit.
+            folder, generator = tmp_path / str(number % TRIALS_AT_ONCE), random.Random(f"{seed} {number}")
             results.append(pool.submit(trial, crashed, folder, *trials[number % len(trials)], generator))
     for result in results:
         result.result()
