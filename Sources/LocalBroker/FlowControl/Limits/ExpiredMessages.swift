@@ -60,6 +60,7 @@ struct ExpiredMessages {
 
     private func beginSearch() {
         self.session.nextExpirySearch = .distantFuture
+        self.session.expectsExpired = self.session.state.queue.earliestExpiry != .max
         // The search finds the earliest expiry anew. If it is interrupted, the flag remains and causes another one.
         self.session.state.queue.hasUnknownExpiry = true
         self.session.state.queue.earliestExpiry = .max
@@ -77,6 +78,7 @@ struct ExpiredMessages {
 
     private func onSearched(_ part: QueueScan.Part) {
         self.countDiscarded(part.deleted)
+        if part.deleted > 0 { self.session.expectsExpired = true }
         guard self.isSearchable else { return self.endSearch() }
         self.session.state.queue.noteExpiry(part.earliestExpiry)
         guard let next = part.next else {

@@ -68,9 +68,10 @@ extension Shard {
     @inline(never)
     func discardExpired(for size: Int, in session: Session) -> Bool {
         ExpiredMessages(shard: self, session: session).makeRoom { withAllowance in
-            withAllowance
-                ? self.hasRoomInLongQueue(for: size, in: session, withAllowance: true)
-                : self.hasRoom(for: size, in: session)
+            guard withAllowance else { return self.hasRoom(for: size, in: session) }
+            // This policy accepts the new message anyway, so a mere precaution does not suspend it.
+            guard session.expectsExpired || self.configuration.queueFullPolicy != .dropOldest else { return false }
+            return self.hasRoomInLongQueue(for: size, in: session, withAllowance: true)
         }
     }
 

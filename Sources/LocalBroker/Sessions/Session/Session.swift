@@ -168,6 +168,8 @@ final class Session {
     var displacement: (count: Int, bytes: Int) = (0, 0)
     /// When `ExpiredMessages` may search the queue again; `distantFuture` during a search.
     var nextExpirySearch: NIODeadline = .distantPast
+    /// The queue is known to have had expiring messages at that search. After a restart, a search is only a precaution.
+    var expectsExpired: Bool = false
     /// The session only represents the application as a publisher, and has no slot.
     var isApplication = false
     /// Its slot may be given to another session.
