@@ -12,6 +12,8 @@ struct RegressionSeedTests {
             (.pauses, 514_655_187),
             // Without disks, a restarted node did not know the older session on an unreachable one.
             (.all, 1_008_315_895),
+            // A starting node published a will before it had the subscription table of a promoted replica.
+            (.all, 466_654_692),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
         ] as [(ClusterSimulation.FaultProfile, UInt64)]

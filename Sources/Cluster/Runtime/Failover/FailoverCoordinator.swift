@@ -256,7 +256,12 @@ final class FailoverCoordinator {
         let reachesOwnSessions: Bool = self.promotedReplicas.allSatisfy {
             $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isComplete == true
         }
-        return hasHeardAll && reachesOwnSessions
+        // A table that has not begun to arrive also counts as complete, and a promoted replica gets no stored routes.
+        let hasPromotedTables: Bool = self.promotedReplicas.values.allSatisfy { (known: KnownPromotion) -> Bool in
+            guard !known.isOver, let peer: LinkPeer = hub.peers[known.notice.node.name] else { return true }
+            return peer.incoming?.isTableCurrent == true
+        }
+        return hasHeardAll && reachesOwnSessions && hasPromotedTables
             && self.core.knowsReplicatedSessions {
                 $0 == hub.configuration.name || hub.peers[$0]?.table.isComplete == true
             }
