@@ -12,7 +12,7 @@ struct FailedPrimary: Hashable, Sendable {
 
     /// The boot epoch of the failed node.
     var node: UInt64
-    /// The batch for packet identifiers that are not in `messages`; `.max` if none of those can be retransmitted.
+    /// The batch for packet identifiers that are not in `messages`; `.max` if no such identifier can be retransmitted.
     var batch: UInt64
     var messages: [Message]
 
@@ -21,8 +21,8 @@ struct FailedPrimary: Hashable, Sendable {
         MessageOrigin(message.origin)?.earlier.map { $0.node == self.node && $0.isReplicated } ?? false
     }
 
-    /// Records a retransmission, and describes the original that the failed node may have had; nil if it cannot have
-    /// had one.
+    /// Records a retransmission, and describes the original message that the failed node may have received. Returns nil
+    /// if that node cannot have received it.
     mutating func retransmittedMessage(_ packetID: UInt16) -> MessageOrigin.Earlier? {
         if let index = self.messages.firstIndex(where: { $0.packetID == packetID }) {
             let message = self.messages[index]

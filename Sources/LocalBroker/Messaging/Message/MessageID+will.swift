@@ -18,7 +18,8 @@ extension MessageID {
     var proven: MessageID { MessageID(stream: self.stream & ~0x1000_0000_0000_0000, sequence: self.sequence &- 1) }
 
     /// The identity with which a queued will is checked against later connections. The same will's presumed identity at
-    /// another node must not count as one, because a merge keeps only one of the two wills, which must be delivered.
+    /// another node must not count as a later connection, because a merge keeps only one of the two wills, and the one
+    /// that it keeps must be delivered.
     var asQueued: MessageID { MessageID(stream: self.stream, sequence: self.sequence &+ (self.isPresumed ? 0 : 1)) }
 
     /// The identity that a presumed will gets when its connection turns out to be open.
@@ -26,8 +27,9 @@ extension MessageID {
 
     /// Marks a will that is published without proof that its connection has ended.
     ///
-    /// It takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the client's
-    /// node learns of the will. If the connection is still open, it takes the epoch after that, which supersedes the will.
+    /// The will takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the
+    /// client's node learns of the will. If the connection is still open, the connection takes the epoch after the
+    /// will's, and so supersedes the will.
     mutating func markPresumed() {
         guard self.isWill, !self.isPresumed else { return }
         self.stream |= 0x1000_0000_0000_0000

@@ -19,7 +19,8 @@ struct MessageID: Hashable, Sendable {
     @inline(__always)
     var isReconciled: Bool { self.isPresent && (self.sequence < Self.replayOnlyBit || self.isWill) }
 
-    /// Removes the identity from the end of a record's origin field, whose length shows whether it has one.
+    /// Removes and returns the identity at the end of a record's origin field. The field's length shows whether there
+    /// is one.
     @inline(__always)
     static func take(from origin: inout UnsafeRawBufferPointer) -> MessageID {
         let hasPublisher = origin.first == RetainedPublisher.mark

@@ -9,7 +9,7 @@ package struct MessageOrigin: Hashable, Sendable {
     package struct Earlier: Hashable, Sendable {
         /// The boot epoch of the failed node.
         package var node: UInt64
-        /// The original's `MessageOrigin.batch` is at least this. A message with a lower one was a different message
+        /// A lower bound for the original's `MessageOrigin.batch`. A message with a lower batch was a different message
         /// with the same packet identifier.
         package var batch: UInt64
         /// The failed node's replica has the message, and so do the sessions in that replica.
@@ -63,7 +63,7 @@ package struct MessageOrigin: Hashable, Sendable {
         buffer.writeInteger(earlier.isReplicated ? 1 : 0 as UInt8)
     }
 
-    /// Nil if there are too few bytes. Later releases may add some.
+    /// Decodes an origin; nil if there are too few bytes. Extra bytes are ignored, so later releases can add fields.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         let bytes = RetainedPublisher.split(bytes).rest
         guard bytes.count >= Self.size else { return nil }

@@ -78,7 +78,7 @@ package enum MessageRecord {
         }
     }
 
-    /// `target` must have the record's `size`.
+    /// Writes the record of a message into `target`, which must have room for `size(of:)` bytes.
     static func write(
         _ message: MessageView,
         qos: QoS,
@@ -145,7 +145,7 @@ package enum MessageRecord {
         at += source.count
     }
 
-    /// Reads a record that fills `bytes`; nil if it is malformed, as only a peer's can be.
+    /// Reads a record that fills `bytes`; nil if it is malformed, which can happen only if it came from a peer.
     package static func read(_ bytes: UnsafeRawBufferPointer) -> MessageView? {
         guard bytes.count >= 3 else { return nil }
         let flags = bytes[0]
@@ -297,7 +297,7 @@ package enum MessageRecord {
         return Self.read(record)
     }
 
-    /// Reads a variable byte integer of at most four bytes; the value and its size.
+    /// Reads a variable byte integer of at most four bytes, and returns its value and encoded size.
     package static func readInteger(_ bytes: UnsafeRawBufferPointer, at start: Int) -> (value: Int, size: Int)? {
         var value = 0
         for index in 0..<4 {
@@ -313,7 +313,7 @@ package enum MessageRecord {
         value < 0x80 ? 1 : value < 0x4000 ? 2 : value < 0x20_0000 ? 3 : 4
     }
 
-    /// - Returns: the offset after it.
+    /// - Returns: the offset after the integer.
     @inline(__always)
     private static func writeInteger(_ value: Int, to target: UnsafeMutableRawBufferPointer, at start: Int = 0) -> Int {
         var rest = value

@@ -17,7 +17,7 @@ struct NamedGroups {
     var hops: UInt8
     private let bytes: UnsafeRawBufferPointer
 
-    /// Nil if the bytes are malformed, as only a peer's can be.
+    /// Nil if the bytes are malformed, which can happen only if they came from a peer.
     init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count >= Self.headerSize else { return nil }
         self.key = UInt32(bigEndian: bytes.loadUnaligned(as: UInt32.self))

@@ -1,8 +1,8 @@
 /// When a message was first queued, or a retained will was published, in milliseconds since the Unix epoch. The will's
 /// ordering timestamp can be much earlier.
 ///
-/// The time is a big-endian `u64` in the record's origin field, in the place of a `MessageOrigin`. Earlier releases ignore
-/// it, because it is shorter than that.
+/// The time is a big-endian `u64` in the record's origin field, in place of a `MessageOrigin`. Earlier releases ignore
+/// it, because it is too short to be a `MessageOrigin`.
 enum PublicationTime {
     static var size: Int { 8 }
 

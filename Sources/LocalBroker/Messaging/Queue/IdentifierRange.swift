@@ -1,7 +1,7 @@
 /// One of 16 disjoint ranges of packet identifiers. `PacketIDOffsets` explains their purpose.
 struct IdentifierRange: Equatable, Sendable {
     static var size: UInt16 { 4_095 }
-    /// For new sessions. Advancing never leads to it.
+    /// The range for new sessions. `advanced(by:)` never returns it.
     static var reserved: IdentifierRange { IdentifierRange(containing: .max) }
 
     /// The range begins after this identifier.

@@ -6,7 +6,8 @@ extension SessionQueue.Entry {
     /// Whether another member may get the message. A QoS 2 delivery that has begun stays with its client. [MQTT-4.8.2-5]
     var isMovableJob: Bool { self.share != 0 && (self.state == .waiting || self.state == .awaitingAck) }
 
-    /// Identifies the entry in its log: for as long as it exists if it is stored, and otherwise until the log changes.
+    /// Identifies the entry in its queue. A stored entry's key is permanent; other keys are valid until the queue
+    /// changes.
     var key: UInt64 { self.message != 0 ? self.message : self.offset }
 }
 
@@ -20,7 +21,7 @@ extension SessionQueue {
 
     /// Removes entries from memory, wherever they are in the queue.
     ///
-    /// - Parameter keys: keeps those that were not found.
+    /// - Parameter keys: the keys of the entries to remove. On return, it contains the keys that were not found.
     mutating func remove(_ keys: inout Set<UInt64>) {
         // Backwards, because finishing the first entry shifts the others.
         for offset in (0..<self.inFlight).reversed() where self.entry(offset).state != .done {

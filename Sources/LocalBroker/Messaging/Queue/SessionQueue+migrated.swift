@@ -48,8 +48,8 @@ extension SessionQueue {
         }
     }
 
-    /// Inserts the waiting messages of another log after the first `count` waiting messages of this one. The messages
-    /// that follow them must not be stored yet.
+    /// Inserts the waiting messages of another queue after the first `count` waiting messages of this queue. The
+    /// messages after the insertion point must not be stored yet.
     ///
     /// - Parameter filter: selects which of the following messages are kept.
     mutating func insertWaiting(of other: SessionQueue, after count: Int, filter: (SessionQueue) -> SessionQueue) {

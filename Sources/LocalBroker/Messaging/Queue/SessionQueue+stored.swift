@@ -40,8 +40,8 @@ extension SessionQueue {
         self.storedThrough = .max
     }
 
-    /// Assigns numbers to the waiting messages that arrived before the session was stored. They follow all numbered
-    /// ones.
+    /// Assigns numbers to the waiting messages that arrived before the session was stored. They must come after all
+    /// messages that already have numbers.
     mutating func numberUnstored(
         _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
         _ body: (Entry, UnsafeRawBufferPointer) -> Void

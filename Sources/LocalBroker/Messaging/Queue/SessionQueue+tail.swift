@@ -10,7 +10,8 @@ extension SessionQueue {
         var bytes = 0
         /// The tail's messages have higher numbers than this, and those in memory do not.
         var after: UInt64 = 0
-        /// The packet identifier of the oldest one. After a removal, this assumes that identifiers are consecutive.
+        /// The packet identifier of the tail's oldest message. After a removal, it assumes that identifiers are
+        /// consecutive.
         var firstPacketID: UInt16?
     }
 

@@ -70,10 +70,10 @@ struct SessionQueue: Sendable {
     /// A queue with this many waiting bytes is likely to grow further. It then gets a buffer that grows without
     /// copying, and whose memory returns to the system when it is freed.
     private static let largeBytes = 16 * 1024
-    /// The threshold if the messages are in flight. It is higher because most are soon finished, and each page of such
-    /// a buffer costs a page fault. Only a client that does not read keeps many in flight.
+    /// Replaces `largeBytes` when the bytes are in flight. It is higher because most such messages are soon finished,
+    /// and each page of a large buffer costs a page fault. Only a client that does not read keeps many in flight.
     private static let largeInFlightBytes = 96 * 1024
-    /// Shared by all logs until their first message, because even an empty `CircularBuffer` allocates.
+    /// Shared by all queues until their first message, because even an empty `CircularBuffer` allocates.
     private static let noEntries: CircularBuffer<Entry> = CircularBuffer(initialCapacity: 1)
 
     /// Begins with the oldest unfinished entry. The first `inFlight` have been sent.
@@ -95,15 +95,15 @@ struct SessionQueue: Sendable {
     var bytes = ByteBuffer()
     /// Bytes of all entries but the dropped ones.
     var heldBytes = 0
-    /// The position of the first byte of `bytes` in the whole log.
+    /// The offset of the first readable byte of `bytes`, on the same scale as `Entry.offset`.
     var base: UInt64 = 0
     var lastPacketID: UInt16 = 0
-    /// The highest number of a stored message. Numbers rise in the order of the log.
+    /// The highest number of a stored message. Numbers increase along the queue.
     var lastMessage: UInt64 = 0
     /// QoS 2 messages up to this number are stored, and so may be sent. If the broker sent one and forgot it in a
     /// crash, the client would get it twice. [MQTT-4.3.3-10]
     var storedThrough: UInt64 = 0
-    /// Some dropped messages had packet identifiers, so those in the log are not consecutive.
+    /// Some dropped messages had packet identifiers, so the identifiers in the queue are not consecutive.
     var hasGaps = false
     /// New packet identifiers stay within the `IdentifierRange` of the last one.
     var staysInRange: Bool = false
@@ -163,7 +163,7 @@ struct SessionQueue: Sendable {
         if expiry != 0 { self.earliestExpiry = min(self.earliestExpiry, expiry) }
     }
 
-    /// Returns its length.
+    /// Appends the message's record to `bytes`, and returns the record's length.
     @inline(__always)
     mutating func appendRecord(of message: MessageView, qos: QoS, keepsOrigin: Bool = false) -> Int {
         let start = self.bytes.readableBytes
@@ -199,10 +199,10 @@ struct SessionQueue: Sendable {
     /// Whether the next waiting message may be sent, to a client that accepts `window` messages in flight.
     ///
     /// Messages that an earlier connection left in flight come first, and count whether or not they were retransmitted.
-    /// A finished message stays in the log until all before it are finished, so the total in flight is bounded too.
+    /// A finished message stays in the queue until all before it are finished, so the total in flight is bounded too.
     /// Otherwise the identifiers could wrap around and collide.
     ///
-    /// Nothing is changed, but without `mutating` each call would copy the whole log.
+    /// Without `mutating`, each call would copy the whole queue.
     @inline(__always)
     mutating func canSend(window: Int) -> Bool {
         self.heldWaitingCount > 0 && self.hasRoom(inWindow: window)
@@ -215,8 +215,8 @@ struct SessionQueue: Sendable {
             && self.inFlight < min(max(1024, 2 * window), self.staysInRange ? Int(IdentifierRange.size) - 1 : 65_534)
     }
 
-    /// A QoS 2 message that is to be stored must be stored first. And if identifiers are not consecutive, the next one
-    /// may still be in use.
+    /// False if the next message is a QoS 2 message that has yet to reach storage, or if its packet identifier is still
+    /// in flight, which can happen when identifiers are not consecutive.
     private mutating func mayNextBeSent() -> Bool {
         let next = self.entry(self.inFlight + self.dropped)
         guard next.qos != .exactlyOnce || next.message <= self.storedThrough else { return false }
@@ -256,8 +256,8 @@ struct SessionQueue: Sendable {
         return true
     }
 
-    /// The client has received a QoS 2 message and must get PUBREL. With an error the message is finished.
-    /// [MQTT-4.3.3-4]
+    /// Handles a PUBREC, after which the client must get PUBREL. If the PUBREC reports an error, the message is
+    /// finished instead. [MQTT-4.3.3-4]
     mutating func onReceived(_ packetID: UInt16, isError: Bool) -> Bool {
         guard let index = self.find(packetID) else { return false }
         switch self.entries[index].state {
@@ -291,8 +291,8 @@ struct SessionQueue: Sendable {
     /// client has made no protocol error.
     ///
     /// There is no error if the message has not been sent on this connection, because the acknowledgement then refers
-    /// to a message that had the same identifier on an earlier one. A client may also repeat PUBREC until it gets
-    /// PUBREL.
+    /// to a message that had the same identifier on an earlier connection. A client may also repeat PUBREC until it
+    /// gets PUBREL.
     mutating func kindDue(insteadOf kind: AckKind, _ packetID: UInt16) -> AckKind? {
         guard let index = self.find(packetID),
             self.entries.distance(from: self.entries.startIndex, to: index) < self.resendIndex
@@ -367,7 +367,7 @@ struct SessionQueue: Sendable {
         return rest
     }
 
-    /// Appends the waiting messages of another log.
+    /// Appends the waiting messages of another queue.
     mutating func appendWaiting(of other: SessionQueue) {
         other.forEachWaiting { entry, record in
             var copy = entry
@@ -394,7 +394,7 @@ struct SessionQueue: Sendable {
         return true
     }
 
-    /// `releaseDropped` must follow.
+    /// Marks the oldest waiting message as dropped. The caller must then call `releaseDropped`.
     mutating func markOldestDropped() {
         assert(self.heldWaitingCount > 0, "only a waiting message in memory can be dropped")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight + self.dropped)

@@ -10,14 +10,14 @@ struct TailRead: Sendable {
     var includesPostponed: Bool = false
     /// Called by the writer's task with the messages that were found.
     var reply: @Sendable ([StoredMessage]) -> Void
-    /// If set, the records of other deliveries may be omitted.
+    /// If set, the records of deliveries for which it returns false may be omitted.
     var wantsRecord: (@Sendable (Stored.Delivery) -> Bool)?
 }
 
 /// A message of a session, read from the storage.
 struct StoredMessage: Sendable {
     var delivery: Stored.Delivery
-    /// Empty if it is missing.
+    /// The message's record; empty if it is missing from storage or was not requested.
     var record: [UInt8]
 }
 

@@ -18,8 +18,8 @@ package struct HybridClock: Sendable {
         self.leadMax = leadMax
     }
 
-    /// Makes a stamp above all that were made or observed before, unless the physical clock was set back by more than
-    /// the bound. (The last possible stamp, 2^64 − 1, is repeated.)
+    /// Creates a stamp that exceeds all earlier created or observed stamps, unless the physical clock was set back by
+    /// more than `leadMax`. (The last possible stamp, 2^64 − 1, is repeated.)
     package mutating func now(physicalMilliseconds: UInt64) -> HybridTimestamp {
         let physical = HybridTimestamp(milliseconds: physicalMilliseconds)
         guard self.lead(of: self.last, physicalMilliseconds) <= self.leadMax else {
@@ -31,7 +31,8 @@ package struct HybridClock: Sendable {
         return self.last
     }
 
-    /// Notes a peer's stamp, so that this node's next ones are above it. A stamp beyond the bound is ignored.
+    /// Records a peer's stamp, so that this node's later stamps exceed it. A stamp more than `leadMax` ahead is
+    /// ignored.
     ///
     /// - Returns: how far the stamp is ahead of this node's physical clock, in milliseconds.
     @discardableResult

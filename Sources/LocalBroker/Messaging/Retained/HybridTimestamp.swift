@@ -1,7 +1,9 @@
-/// A point in hybrid logical time: high 48 bits milliseconds since the Unix epoch, low 16 bits a counter.
+/// A point in hybrid logical time. The high 48 bits are milliseconds since the Unix epoch, and the low 16 bits are a
+/// counter.
 ///
-/// Orders the values of a retained topic over all nodes; close to physical time, and never behind what it has seen
-/// (Kulkarni et al., "Logical Physical Clocks and Consistent Snapshots", 2014).
+/// Timestamps order the values of a retained topic across all nodes. They stay close to physical time, and are never
+/// behind a timestamp that the node has seen (Kulkarni et al., "Logical Physical Clocks and Consistent Snapshots",
+/// 2014).
 package struct HybridTimestamp: Comparable, Hashable, Sendable {
     package var rawValue: UInt64
 

@@ -30,8 +30,8 @@ package struct RetainedChunk<Cursor: Sendable>: Sendable {
 }
 
 extension RetainedChunk<RetainedCursor> {
-    /// Joins this part with the same part of another store, which has no topic in common with this one. If one part
-    /// ends earlier, the other's topics beyond that are left for the next part.
+    /// Joins this chunk with the corresponding chunk of another store. The two stores must have no topic in common. If
+    /// one chunk ends earlier, the other's topics beyond that point are left for the next chunk.
     func joined(with other: Self) -> Self {
         let entries = self.entries + other.entries
         guard let end = [self.next, other.next].compactMap({ $0?.key }).min(by: TopicOrder.precedes) else {

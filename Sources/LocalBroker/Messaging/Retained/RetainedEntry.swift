@@ -2,7 +2,7 @@
 /// handed out without copies and read without the store's lock.
 ///
 /// The record does not contain the expiry: all nodes must have equal records, but each has its own clock for expiry.
-/// Its publisher does not count when records are compared.
+/// The record's `RetainedPublisher` is ignored when records are compared.
 package final class RetainedEntry: Sendable {
     /// The topic and the record in one allocation.
     private let storage: [UInt8]
@@ -10,7 +10,7 @@ package final class RetainedEntry: Sendable {
     private let expiry: UInt64
     /// Hash of the topic, equal on all nodes.
     let topicHash: UInt64
-    /// What the entry adds to the digest of its bucket.
+    /// The entry's contribution to the digest of its bucket.
     let digest: UInt64
     /// The epoch of the connection that published the value; 0 unless it was connected to this process. It is neither
     /// stored nor sent to peers.
@@ -122,7 +122,7 @@ package final class RetainedEntry: Sendable {
         }
     }
 
-    /// The record without its publisher, which is the same on all nodes.
+    /// Calls `body` with the record minus its origin field. In that form, the record is the same on all nodes.
     func withComparedRecord<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         self.withRecord { MessageRecord.withoutOrigin($0, body) }
     }

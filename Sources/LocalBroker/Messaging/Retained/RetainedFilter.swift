@@ -1,5 +1,5 @@
-/// A topic filter as a walk through ordered topics: each topic either matches, or tells where the next match can be at
-/// the earliest.
+/// Matches a topic filter against topics in sorted order. For a topic that does not match, it gives the earliest key at
+/// which the next match can be.
 ///
 /// Subtrees without a match are skipped by one search each. So a walk takes time in proportion to the part of the topic
 /// tree that the filter's levels lead through, not to the whole store.
@@ -45,7 +45,7 @@ struct RetainedFilter {
         self.levels = levels
     }
 
-    /// Where a walk begins: no topic before the levels up to the first wildcard matches.
+    /// The key at which a walk begins: the filter's levels before its first wildcard. No earlier topic can match.
     var firstKey: [UInt8] {
         var end = 0
         for case .literal(let range) in self.levels.prefix(while: \.isLiteral) {
@@ -106,7 +106,8 @@ struct RetainedFilter {
         return []
     }
 
-    /// Below, at or above zero as `found` comes before, is equal to or comes after the literal level.
+    /// Returns a negative number if `found` sorts before the literal level, zero if they are equal, and a positive
+    /// number otherwise.
     private func compare(_ found: UnsafeRawBufferPointer, _ range: Range<Int>) -> Int {
         self.bytes.withUnsafeBytes { bytes in
             let wanted = UnsafeRawBufferPointer(rebasing: bytes[range])

@@ -3,7 +3,7 @@ package struct RetainedLevel: Sendable, Equatable {
     package var name: [UInt8]
     /// The topic that ends here has a message.
     package var hasMessage: Bool
-    /// There are topics below.
+    /// Whether there are topics below this level.
     package var hasLevels: Bool
 }
 

@@ -24,7 +24,7 @@ struct RetainedState {
     private var expiries: Heap<RetainedDeadline> = Heap()
     /// Tombstones by when they are forgotten.
     private var tombstones: Heap<RetainedDeadline> = Heap()
-    /// Tombstones that have outlived that time.
+    /// Dormant tombstones, which are kept beyond their lifetime.
     private var dormant: Heap<RetainedDeadline> = Heap()
     private var dormantCount: Int = 0
     /// Whether tombstones become dormant instead of being removed.
@@ -96,9 +96,9 @@ struct RetainedState {
 
     // MARK: Change
 
-    /// Puts an entry in its topic's place if it wins against the present one. The later stamp wins; with equal stamps a
-    /// tombstone, then the greater record, byte by byte. So all nodes choose the same value, in whatever order they get
-    /// them.
+    /// Replaces the topic's current entry if the new entry wins. The later stamp wins. With equal stamps a tombstone
+    /// wins, and otherwise the record that is greater byte by byte. All nodes therefore choose the same value, in
+    /// whatever order the entries arrive.
     ///
     /// A tombstone with a message's own stamp says that the message has expired elsewhere. It counts only if the
     /// message has expired here too, because the other node's clock may be wrong.
@@ -125,7 +125,7 @@ struct RetainedState {
             return .superseded
         }
         if new.isTombstone, !new.isDormant, new.isExpired(nowMilliseconds: nowMilliseconds) {
-            // Handle it as if it had come in time and been purged since.
+            // Treat the expired tombstone as if it had arrived in time and had been purged since.
             if let slot {
                 self.remove(slot)
                 return .stored
@@ -312,8 +312,8 @@ struct RetainedState {
         self.replace(slot, with: dormant)
     }
 
-    /// Makes a dormant tombstone, if one should be kept. At the limit, the existing ones are kept instead, because
-    /// their topics are the most likely to have had a value when the member left.
+    /// Creates a dormant tombstone, if one should be kept. At the limit, existing tombstones take precedence, because
+    /// their topics are the most likely to have had a value when the absent member left.
     private mutating func makeDormant(_ entry: RetainedEntry) -> RetainedEntry? {
         guard self.keepsTombstones else { return nil }
         let isKept: Bool = entry.withTopic { self.entry($0)?.isDormant == true }
@@ -338,7 +338,7 @@ struct RetainedState {
         }
     }
 
-    /// Topics that change often leave outdated items behind. Rebuilds a heap if these are the majority.
+    /// Rebuilds a heap if most of its deadlines are outdated, as happens when topics change often.
     private mutating func dropStaleDeadlines() {
         let slots = self.slots
         if self.expiries.count > 2 * self.expiringCount + 64 {

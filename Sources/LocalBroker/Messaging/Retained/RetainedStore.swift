@@ -9,7 +9,7 @@ import Synchronization
 /// The highest stamp wins a topic. Cleared topics leave a tombstone for a while, so that a node that missed the change
 /// cannot bring the value back. `digests` lets two nodes compare their stores with 2 KiB of data.
 package final class RetainedStore: Sendable {
-    /// How many topics are checked for one chunk, for each entry that it may have.
+    /// A chunk examines at most this many topics for each entry that its limit allows.
     private static let stepsPerEntry = 2
 
     private let state: Mutex<RetainedState>
@@ -34,17 +34,18 @@ package final class RetainedStore: Sendable {
 
     // MARK: Changing
 
-    /// Messages beyond lowered limits remain.
+    /// Changes the limits. Lowering them does not remove any messages.
     func setLimits(_ limits: RetainedLimits) {
         self.state.withLock { ($0.limits.countMax, $0.limits.bytesMax) = (limits.countMax, limits.bytesMax) }
     }
 
-    /// While it is true, tombstones outlast their lifetime, so that an absent member cannot bring their values back.
+    /// While `keeps` is true, tombstones outlast their lifetime, so that an absent member cannot restore deleted
+    /// values.
     func setKeepsTombstones(_ keeps: Bool) {
         self.state.withLock { $0.keepsTombstones = keeps }
     }
 
-    /// Whether a limit has forced such tombstones to be dropped since the last call.
+    /// Whether, since the last call, a limit has forced out a tombstone that was needed for an absent member.
     func takeHasDroppedTombstones() -> Bool {
         self.state.withLock { exchange(&$0.hasDroppedTombstones, with: false) }
     }
@@ -97,7 +98,7 @@ package final class RetainedStore: Sendable {
         }
     }
 
-    /// When to forget a tombstone of which only the stamp is known.
+    /// Computes when to forget a tombstone from its stamp alone.
     ///
     /// - Parameters:
     ///   - wallMilliseconds: the wall clock, by which stamps are made.

@@ -3,7 +3,7 @@
 /// So a topic comes right before its subtree, a subtree is one contiguous range, and the children of a node are ordered
 /// by their level alone.
 enum TopicOrder {
-    /// Appended to the topic of a node: comes after everything below the node and before its next sibling.
+    /// A topic with this byte appended sorts after everything below that topic, and before its next sibling.
     static let afterSubtree: UInt8 = 0
 
     static func precedes(_ left: [UInt8], _ right: [UInt8]) -> Bool {

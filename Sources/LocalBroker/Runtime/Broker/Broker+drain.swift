@@ -32,7 +32,7 @@ extension Broker {
             return NIOLoopBound(drain, eventLoop: shard.eventLoop)
         }
         await withTaskCancellationHandler {
-            // This fails only if the loop is gone, and its clients with it.
+            // This fails only if the event loop has shut down, in which case its clients are already disconnected.
             try? await promise.futureResult.get()
         } onCancel: {
             drain.whenSuccess { $0.value.isForced = true }

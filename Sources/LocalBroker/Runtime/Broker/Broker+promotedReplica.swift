@@ -126,7 +126,8 @@ struct PromotionSettings: Sendable {
     var rank: Int
     /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
     var willsHeldSeconds: UInt32
-    /// The sessions' state at the failed primary, which migrates with them.
+    /// The data by which each session recognizes its client's retransmitted QoS 2 messages. It migrates with the
+    /// session.
     var failedPrimaries: FailedPrimaries
     /// The last batch in the replica.
     var batch: UInt64 = 0
@@ -136,9 +137,9 @@ struct PromotionSettings: Sendable {
     var lastContactStamp: UInt64?
     /// The replica is in a data directory.
     var hasDisk: Bool = false
-    /// The host's registry, so that reloads apply here too.
+    /// The host broker's bridge registry, which is shared so that reloads also apply to the promoted replica.
     var bridges: BridgeRegistry?
-    /// Nil if the host has no users.
+    /// Checks the permissions of offline sessions. Nil if the host broker has no users.
     var access: OfflineAccess?
     /// A shard of the broker that adopts the sessions.
     var host: ShardMailbox

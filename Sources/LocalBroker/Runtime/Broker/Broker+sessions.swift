@@ -17,7 +17,7 @@ extension Broker {
     ///   - mayBeStale: whether that replica may lack acknowledged writes. It then counts as complete only if it has every
     ///     batch that is stored here.
     /// - Returns: the number of discarded sessions.
-    /// - Throws: `BrokerError` if they cannot be read.
+    /// - Throws: `BrokerError` if the sessions cannot be read.
     package func loadSessions(taken: UInt64?, mayBeStale: Bool = false) async throws -> Int {
         guard let storage = self.storage?.host else { return 0 }
         defer { storage.writer.release() }

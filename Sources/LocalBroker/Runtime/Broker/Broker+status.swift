@@ -32,7 +32,7 @@ extension Broker {
         self.shared.systemTopics.withLock { $0.append(topics) }
     }
 
-    /// Publishes `$SYS` now, so that it is there for the first client, and at every interval.
+    /// Publishes the `$SYS` topics immediately, so that the first client finds them, and then at every interval.
     func publishStatus() async throws {
         let (shards, shared) = (self.shards, self.shared)
         let interval = shared.configuration.systemIntervalSeconds

@@ -28,7 +28,7 @@ public final class Broker: Sendable {
 
     private struct BoundListener: Sendable {
         let context: ListenerContext
-        /// One for each of its addresses.
+        /// One channel for each of the listener's addresses.
         let channels: [any Channel]
 
         var address: SocketAddress? { self.channels.first?.localAddress }
@@ -90,7 +90,7 @@ public final class Broker: Sendable {
         do {
             return try await Self.load(configuration, loadsSessions: loadsSessions)
         } catch {
-            // Loading can find corruption that the check of a large database had no time for.
+            // Loading can find corruption that the time-limited integrity check of a large database missed.
             guard case .directory(let path) = configuration.storage, case BrokerError.cannotStore = error,
                 SQLiteStorage.needsRepair(directory: path)
             else { throw error }
@@ -157,7 +157,7 @@ public final class Broker: Sendable {
         return broker
     }
 
-    /// Must be called on the loop. The first shard also does the work that is common to all.
+    /// Creates a shard. Must be called on `loop`. The first shard also does the broker-wide housekeeping.
     static func makeShard(_ index: Int, on loop: any EventLoop, _ shared: BrokerShared) -> NIOLoopBound<Shard> {
         let shard = NIOLoopBound(Shard(index: index, eventLoop: loop, shared: shared), eventLoop: loop)
         guard index == 0 else { return shard }
@@ -322,7 +322,7 @@ public final class Broker: Sendable {
         _ = await self.reloadFiles()
     }
 
-    /// Does the same as `reload()`, and returns the errors that it has logged.
+    /// Reloads all configured files like `reload()`, and returns the errors that it has logged.
     package func reloadFiles() async -> [String] {
         // This fails only if the thread pool is shut down, and then the process is ending.
         (try? await NIOThreadPool.singleton.runIfActive { [shared] in shared.reloader.check(always: true) }) ?? []

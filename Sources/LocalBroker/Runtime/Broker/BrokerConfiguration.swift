@@ -144,12 +144,13 @@ public struct BrokerConfiguration: Sendable {
     package var bridgePolicies: [String: BridgeSessionPolicy] = [:]
     /// Set for a promoted replica.
     var promotion: PromotionSettings?
-    /// The name that other nodes know the broker by. Nil for the one in the storage, or `defaultName` if there is none.
+    /// The name by which other nodes know the broker. If nil, the stored name is used, or else `defaultName`.
     package var name: String?
     package var defaultName = ""
     /// How long a publisher waits for peers that are linked or were linked recently. Dead peers are not waited for.
     var peerWaitMax = TimeAmount.seconds(5)
-    /// The time between checks for stalled peers, while retained messages that a second node has are waiting for others.
+    /// The time between checks for stalled peers, while a retained message that one peer has confirmed still awaits
+    /// confirmation by the others.
     var peerStallCheckInterval: TimeAmount = .milliseconds(40)
     /// The authentication and authorization settings.
     public var access = AccessConfiguration()
@@ -169,7 +170,7 @@ public struct BrokerConfiguration: Sendable {
     /// The largest size that can be set, in bytes: 1 TiB, so that sums do not overflow.
     package static let bytesMax = 1 << 40
 
-    /// How many event loops the broker makes.
+    /// The number of event loops that the broker creates.
     var shardCount: Int { min(max(self.shards ?? Self.defaultShards, 1), 64) }
 
     static let defaultShards = max(1, ProcessorCores.available / 2)

@@ -8,8 +8,8 @@ import Glibc
 import Darwin
 #endif
 
-/// What the shards of one broker share. All of it is safe to use from any loop. An ordinary message touches only the
-/// routing table, which is read without locks.
+/// The state that the shards of one broker share. All of it is safe to use from any loop. An ordinary message touches
+/// only the routing table, which is read without locks.
 final class BrokerShared: Sendable {
     /// The configuration at startup. The limits that can change are in `current`, and in each `Shard.configuration`.
     let configuration: BrokerConfiguration
@@ -33,13 +33,13 @@ final class BrokerShared: Sendable {
     let absence = AbsenceState()
     let downtime = DowntimeState()
     let wills: WillRegistry = WillRegistry()
-    /// The first shard's stream of message identities. Those of the other shards follow.
+    /// The first shard's `MessageID.stream`. The other shards use the numbers that follow it.
     let firstStream: UInt64
     /// QoS 2 messages received from peers, remembered in case their publishers retransmit them.
     let takenMessages = Mutex(TakenMessages())
     /// The boot epoch by which peers know this process. It is set together with replication.
     let nodeEpoch = Atomic<UInt64>(0)
-    /// How many peers are attached. Without peers a retained message needs no copy for them.
+    /// The number of attached peers. If there are none, retained messages are not copied for forwarding.
     let peerCount = Atomic<Int>(0)
     let congestedPeers = PeerSet()
     let pressure = PressureTable()
@@ -54,7 +54,7 @@ final class BrokerShared: Sendable {
     let unlinkedPeers = PeerSet()
     /// The peers whose messages are stored in the outbox.
     let outboxPeers = PeerSet()
-    /// Peers that get only the messages for their persistent sessions, because they have long stopped confirming any.
+    /// Peers that have confirmed nothing for a long time, and so get only the messages for their persistent sessions.
     let stalledPeers = PeerSet()
     let storageFault = StorageFault()
     /// The node hashes with which share groups distribute messages across nodes.
@@ -73,7 +73,7 @@ final class BrokerShared: Sendable {
     let reloader: FileReloader
     /// Nil if nothing is stored.
     let storage: StorageWriter?
-    /// Who may connect and what they may do.
+    /// Authenticates and authorizes clients.
     let access: AccessControl
     let admission: Admission
     let isAcceptingClients = Atomic(true)
@@ -101,9 +101,9 @@ final class BrokerShared: Sendable {
     /// Identifies the machine's current boot; nil if the system does not report it.
     let boot: String?
     private let stamps = Mutex(HybridClock(leadMax: ClockReading.differenceMax))
-    /// Orders sessions. Its time may run ahead without a bound: it is only compared, never read as a time.
+    /// Generates session epochs. It may run ahead without bound, because epochs are only compared, never read as times.
     private let epochs = Mutex(HybridClock())
-    /// Part of every client identifier that this process assigns, so that no two nodes assign the same.
+    /// The prefix of every client identifier that this process assigns. It keeps identifiers unique across nodes.
     private let assignedPrefix: String
     private let assignedCount = Atomic<UInt64>(0)
 
@@ -168,26 +168,26 @@ final class BrokerShared: Sendable {
         return UInt64(max(0, time.tv_sec)) * 1000 + UInt64(time.tv_nsec) / 1_000_000
     }
 
-    /// Makes a timestamp for a message that is retained here. It is above all that were seen, except those from the
-    /// future.
+    /// Creates a timestamp for a message that is retained here. It exceeds all observed timestamps, except those that
+    /// are too far ahead of the wall clock.
     func makeStamp() -> HybridTimestamp {
         let now = self.wallClock()
         return self.stamps.withLock { $0.now(physicalMilliseconds: now) }
     }
 
-    /// Notes the timestamp of a peer's retained message: this node's next ones will be above it.
+    /// Records the timestamp of a peer's retained message, so that this node's later timestamps exceed it.
     func observe(_ stamp: HybridTimestamp) {
         let now = self.wallClock()
         _ = self.stamps.withLock { $0.observe(stamp.skippingWills, physicalMilliseconds: now) }
     }
 
-    /// Makes an epoch for a client's session, above all that were seen.
+    /// Creates an epoch for a client's session. It exceeds all observed epochs.
     func makeEpoch() -> UInt64 {
         let now = self.wallClock()
         return self.epochs.withLock { $0.now(physicalMilliseconds: now).rawValue }
     }
 
-    /// Notes the epoch of a peer's session: this node's next ones will be above it.
+    /// Records the epoch of a peer's session, so that this node's later epochs exceed it.
     func observe(epoch: UInt64) {
         let now = self.wallClock()
         _ = self.epochs.withLock { $0.observe(HybridTimestamp(rawValue: epoch), physicalMilliseconds: now) }

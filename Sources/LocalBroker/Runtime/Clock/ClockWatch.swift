@@ -3,11 +3,11 @@ import NIOCore
 
 /// Detects changes to the wall clock of a running broker, and decides when to store the clocks.
 ///
-/// A value without a clock of its own.
+/// The type reads no clock itself; the caller passes the times.
 struct ClockWatch: Sendable {
     /// The smallest step that counts as a change, in milliseconds. Normal time synchronisation makes smaller ones.
     static let stepMin: Int64 = 1_000
-    /// How often an idle broker stores the clocks. A busy one stores them with its other changes.
+    /// How often an idle broker stores the clocks, in milliseconds. A busy broker stores them with its other changes.
     static let storingInterval: UInt64 = 3_600_000
 
     /// How far the wall clock is ahead of the broker's.
@@ -20,7 +20,7 @@ struct ClockWatch: Sendable {
     }
 
     struct Outcome: Hashable, Sendable {
-        /// By how much the wall clock was set, in milliseconds; nil if it was not.
+        /// How far the wall clock has jumped, in milliseconds; nil if it has not.
         var step: Int64?
         var isStoringDue = false
     }
@@ -48,7 +48,7 @@ struct ClockWatch: Sendable {
 extension Shard {
     /// Called every second on one shard.
     func watchClocks() {
-        // Both clocks are read now: after a long tick the time at which it began would look like a step.
+        // Both clocks are read afresh, because after a long tick the cached time would look like a clock step.
         let now = self.eventLoop.now
         let monotonic = self.shared.clock.milliseconds(at: now)
         let reading = ClockReading(

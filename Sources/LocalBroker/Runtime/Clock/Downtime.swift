@@ -1,9 +1,10 @@
-/// Decides how long the machine was off before this boot. Only the date can tell, and it is often wrong at first.
+/// Estimates how long the machine was off before this boot. The only evidence is the date, which is often wrong just
+/// after booting.
 ///
 /// Delivering an expired message can do harm, so messages age by any moderate downtime immediately. Ending a session
 /// too late does no harm, so sessions age only once the date is confirmed.
 ///
-/// A value without a clock. All times are in milliseconds.
+/// The type reads no clock itself. All times are in milliseconds.
 struct Downtime: Sendable {
     /// Newly counted downtime.
     struct Increase: Hashable, Sendable {
@@ -19,7 +20,7 @@ struct Downtime: Sendable {
     private static let briefMax: UInt64 = 300_000
     private static let moderateMax: UInt64 = 180 * Self.day
     private static let longMax: UInt64 = 5 * 365 * Self.day
-    /// A later change of the date says nothing about the last boot.
+    /// How long after startup a change of the date counts as a correction of the downtime.
     private static let correctionPeriod: UInt64 = Self.day
 
     /// The date that was stored last; nil if there is nothing to decide.
@@ -29,10 +30,10 @@ struct Downtime: Sendable {
     private var counted = Increase()
     /// The downtime by which the broker's clock has advanced.
     private(set) var assumedMilliseconds: UInt64 = 0
-    /// The rest of the downtime that the date claimed at startup.
+    /// The part of the downtime implied by the date at startup that is not in `assumedMilliseconds`.
     private(set) var untrustedMilliseconds: UInt64 = 0
 
-    /// For a start without a reboot.
+    /// Creates a value with no downtime, for a start without a reboot.
     init() {}
 
     init(lastDate: UInt64, date: UInt64) {
@@ -54,7 +55,7 @@ struct Downtime: Sendable {
         self.assumedMilliseconds - min(self.assumedMilliseconds, self.counted.sessions)
     }
 
-    /// The date from which the next boot measures its downtime. An error must not make that appear longer.
+    /// The date from which the next boot measures its downtime. A clock that is behind must not lengthen that downtime.
     func dateToStore(_ date: UInt64, peerDates: [UInt64]) -> UInt64 {
         let latest: UInt64 = peerDates.filter { $0 > date + Self.briefMax }.max() ?? date
         return latest < self.lastDate ?? 0 ? Self.unknownDate : latest
@@ -77,7 +78,7 @@ struct Downtime: Sendable {
         let hasStood: Bool = elapsed - self.claim.since >= (own <= Self.longMax ? Self.briefMax : Self.day)
         let before: Increase = self.counted
         if hasStood || isModerate && self.claim.isCorrection {
-            // A peer with a possible but much earlier date may be the one that is right.
+            // If a peer's date is plausible but much earlier, the peer may be right and this node wrong.
             let doubts: [UInt64] = peerDates.filter { $0 + Self.briefMax >= earliest && $0 + Self.briefMax < date }
             let agreed: UInt64 = doubts.map { $0 - min($0, earliest) }.min() ?? own
             self.counted.sessions = max(

@@ -47,7 +47,7 @@ extension Shard {
         return self.nowMilliseconds + (isLoaded ? state.extraAge.load(ordering: .relaxed) : 0)
     }
 
-    /// Call it every second on one shard.
+    /// Applies newly confirmed downtime to messages and sessions. Must be called every second on one shard.
     ///
     /// - Returns: the date to store; nil until the sessions are loaded.
     func reviewDowntime(date: UInt64, monotonicMilliseconds: UInt64) -> UInt64? {

@@ -9,7 +9,7 @@ import Darwin
 #endif
 
 extension ClockReading {
-    /// What this machine's clocks show now.
+    /// The current reading of this machine's clocks.
     package static var now: ClockReading {
         ClockReading(boot: Self.bootID, uptime: .now(), wallMilliseconds: BrokerShared.wallClock())
     }
@@ -25,8 +25,8 @@ extension ClockReading {
     }()
 }
 
-/// What the broker's clock and the machine's clocks showed, stored so that the broker's clock continues after a
-/// restart.
+/// A simultaneous reading of the broker's clock and the machine's clocks. It is stored so that the broker's clock
+/// continues after a restart.
 ///
 /// Unless the machine was rebooted, its monotonic clock tells how long the broker was stopped, whatever the wall clock
 /// says. After a reboot, `Downtime` decides.
@@ -46,14 +46,14 @@ struct StoredClock: Sendable, Hashable {
         self.monotonicMilliseconds = monotonicMilliseconds
     }
 
-    /// Nil if the setting is another one.
+    /// Parses a stored setting; nil if it is malformed or is not the clock setting.
     init?(_ setting: Stored.Setting) {
         guard setting.name == Self.settingName else { return nil }
         let parts = setting.value.split(separator: " ")
         guard parts.count == 4, let uptime = UInt64(parts[1]), let wall = UInt64(parts[2]),
             let monotonic = UInt64(parts[3])
         else { return nil }
-        // A boot without a name cannot be recognised.
+        // "-" means that the system reported no boot identifier, so that boot cannot be recognised.
         let boot = parts[0] == "-" ? nil : String(parts[0])
         self.init(
             ClockReading(boot: boot, uptime: .uptimeNanoseconds(uptime), wallMilliseconds: wall),

@@ -1,8 +1,8 @@
 /// Describes one property of `ShardStatistics`, and where operators see it.
 ///
-/// The sum over the shards follows from `all`. For a counter in a group, so do its `$SYS` topic and its place in
-/// `node status`, the Prometheus metrics and the web console, because each of them reports whole groups. Code that
-/// counts increments the property directly, and does not use this type.
+/// Every counter in `all` is summed over the shards. A counter in a group also appears automatically under `$SYS`, in
+/// `node status`, in the Prometheus metrics and in the web console, because each of them reports whole groups. Code
+/// that counts increments the property directly, and does not use this type.
 package struct BrokerCounter {
     /// Counters that are reported together: as one JSON object, one line of text and one metric with a label.
     package enum Group: CaseIterable, Sendable {
@@ -30,7 +30,7 @@ package struct BrokerCounter {
     }
 
     package let keyPath: WritableKeyPath<ShardStatistics, UInt64>
-    /// Its group, and its hyphenated name there. Nil for the counters in `ungrouped`.
+    /// The counter's group, and its hyphenated name within the group. Nil for the counters in `ungrouped`.
     package let place: (group: Group, name: String)?
 
     /// Every counter, once.

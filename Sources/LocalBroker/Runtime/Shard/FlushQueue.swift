@@ -48,7 +48,7 @@ final class FlushQueue {
         self.outlets.removeAll(keepingCapacity: true)
     }
 
-    /// Must not be called during a publish.
+    /// Flushes the connections that were passed to `addOverdue`. Must not be called during a publish.
     @inline(__always)
     func flushOverdue() {
         if !self.overdue.isEmpty { Self.flush(exchange(&self.overdue, with: [])) }

@@ -44,7 +44,7 @@ package final class LoopJobScheduler: Sendable {
             state.isArmed = !state.waiting.isEmpty
             return state.isArmed
         }
-        // Tasks that arrived during the turn run before the pause, or they could use it up every time.
+        // The pause starts after the tasks that arrived during the turn, which could otherwise consume all of it.
         if hasMore { self.loop.execute { self.arm() } }
     }
 }

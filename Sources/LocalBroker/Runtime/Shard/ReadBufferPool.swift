@@ -18,7 +18,7 @@ struct ReadBufferPool {
         self.capacity = capacity
     }
 
-    /// The spare buffer, or a new one if that is lent out.
+    /// Returns the spare buffer, or a new buffer if the spare is in use.
     mutating func take(_ allocator: ByteBufferAllocator) -> ByteBuffer {
         if var buffer = self.spare.take() {
             buffer.clear()
@@ -27,7 +27,7 @@ struct ReadBufferPool {
         return allocator.buffer(capacity: self.capacity)
     }
 
-    /// Returns a buffer. NIO still refers to it until the current read ends, so it is emptied only when taken again.
+    /// Puts a buffer back. NIO still refers to it until the current read ends, so it is emptied only when taken again.
     mutating func checkIn(_ buffer: ByteBuffer) {
         guard buffer.storageCapacity == self.capacity else { return }
         self.spare = buffer

@@ -8,7 +8,8 @@ extension Shard {
         case session(ClientID, token: UInt64, disconnects: UInt64)
     }
 
-    /// Schedules a call of `look` for when the timer is due. A distant timer is first checked shortly before.
+    /// Schedules a call of `look` for when the timer is due. A distant timer is first checked at the whole second
+    /// before it is due.
     ///
     /// - Returns: the time of that call.
     @discardableResult

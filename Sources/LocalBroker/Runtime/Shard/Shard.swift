@@ -68,7 +68,7 @@ final class Shard {
     var timers = TimerWheel<Timer>()
     /// The broker is stopping, so sessions no longer end with their connections.
     var isStopping = false
-    /// Clients are being sent to other servers. Their sessions follow.
+    /// Whether clients are being redirected to other servers, to which their sessions then migrate.
     var isDraining = false
 
     let reader: RoutingReader
@@ -84,7 +84,7 @@ final class Shard {
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal = ShardJournal()
     var willStore: WillStore
-    /// On the link shard, until the cluster takes it.
+    /// The outbox that was loaded from storage. The link shard holds it until the cluster takes it over.
     var loadedOutbox: StoredOutbox?
     @exclusivity(unchecked) var peerPromises = PeerPromises()
     /// This tick's events, for the application's event streams.
@@ -103,7 +103,7 @@ final class Shard {
         case idle
         /// `endTick` is scheduled or running.
         case scheduled
-        /// More was collected meanwhile. If `endTick` is running, another tick must follow.
+        /// More output was collected after `endTick` was scheduled. If it is already running, another tick must follow.
         case extended
     }
 
@@ -205,7 +205,8 @@ final class Shard {
         self.beginTick()
     }
 
-    /// Sends everything that the tick has collected. The routing table must be left only after the outboxes are posted.
+    /// Sends everything that the tick has collected. The shard must leave the routing table only after it has posted
+    /// its cross-shard buffers.
     private func endTick() {
         self.tick = .scheduled
         self.delivery.tickWork = 0
@@ -271,7 +272,7 @@ final class Shard {
 
     // MARK: Timers
 
-    /// Handles the timers of a time that `schedule` returned.
+    /// Handles the timers that are due at `time`, which is a result of `schedule`.
     func onTimers(at time: NIODeadline) {
         self.beginTick()
         // The current tick may have begun earlier, and by its cached clock the timers would not be due yet.

@@ -10,7 +10,7 @@ import NIOCore
 /// have sent a packet or reconnected, and need no second check. Idle clients therefore wake a loop at most once a
 /// second, however many there are.
 ///
-/// A value without a clock: its owner must call `take` at the times that `schedule` returns.
+/// The type reads no clock itself: its owner must call `take` at the times that `schedule` returns.
 struct TimerWheel<Item> {
     /// Items by time.
     private var slots: [UInt64: [Item]] = [:]
