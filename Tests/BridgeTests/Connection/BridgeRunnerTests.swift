@@ -67,7 +67,10 @@ struct BridgeRunnerTests {
         }
     }
 
-    @Test(arguments: [BridgeConfiguration.Version.v5, .v311])
+    @Test(
+        "messages are queued while the password file is missing and sent once it appears",
+        arguments: [BridgeConfiguration.Version.v5, .v311]
+    )
     func messagesQueueUntilThePasswordFileAppears(version: BridgeConfiguration.Version) async throws {
         try await TestFiles.run { files in
             try await Site.run { site in
@@ -90,7 +93,8 @@ struct BridgeRunnerTests {
         }
     }
 
-    @Test func stoppingResetsBothStateTopics() async throws {
+    @Test("stopping a bridge sets its local and remote state topics to 0")
+    func stoppingResetsBothStateTopics() async throws {
         try await Site.run { site in
             site.configuration.stateTopic = "state"
             site.configuration.localStateTopic = "state"
@@ -104,7 +108,8 @@ struct BridgeRunnerTests {
         }
     }
 
-    @Test(.timeLimit(.minutes(5))) func aSecondRunnerDisplacesTheFirstButAProbeDoesNot() async throws {
+    @Test("a second runner displaces the first, but a probe does not", .timeLimit(.minutes(5)))
+    func aSecondRunnerDisplacesTheFirstButAProbeDoesNot() async throws {
         try await Site.run { site in
             let first = try await site.start()
             try await eventually("the first connects") { first.status.isConnected }
@@ -118,7 +123,11 @@ struct BridgeRunnerTests {
         }
     }
 
-    @Test(arguments: ["password-file", "tls-ca", "tls-cert"], ["", "two\nlines\n"])
+    @Test(
+        "an invalid password, CA or certificate file is reported with the key of its setting",
+        arguments: ["password-file", "tls-ca", "tls-cert"],
+        ["", "two\nlines\n"]
+    )
     func anInvalidFileIsReportedWithItsKey(key: String, contents: String) async throws {
         try await TestFiles.run { files in
             let path = try files.write("file", contents)

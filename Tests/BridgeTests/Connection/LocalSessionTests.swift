@@ -44,14 +44,16 @@ struct LocalSessionTests {
 
     private let table = Table()
 
-    @Test func aReconnectionStoresNothing() throws {
+    @Test("reconnecting with unchanged rules stores nothing and resends nothing")
+    func aReconnectionStoresNothing() throws {
         try self.table.connect(lost: true)
         self.table.requests = 0
         #expect(try self.table.connect(lost: false) == [])
         #expect(self.table.requests == 0)
     }
 
-    @Test func retainedMessagesAreSentOnceForANewRuleAndALostSession() throws {
+    @Test("after a lost session, retained messages are resent for existing rules but not again for new ones")
+    func retainedMessagesAreSentOnceForANewRuleAndALostSession() throws {
         _ = try self.table.open()
         #expect(self.table.held["a/#"]?.retainHandling == .sendIfNew)
         #expect(try self.table.connect(lost: true) == [])
@@ -59,14 +61,16 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: true) == ["a/#"])
     }
 
-    @Test func aNewDestinationResendsRetainedMessagesOnce() throws {
+    @Test("changing a rule's destination resends its retained messages once")
+    func aNewDestinationResendsRetainedMessagesOnce() throws {
         try self.table.connect(lost: true)
         self.table.configuration.outgoing = [BridgeRule("a/#", as: "site/#")]
         #expect(try self.table.connect(lost: false) == ["a/#"])
         #expect(try self.table.connect(lost: false) == [])
     }
 
-    @Test(arguments: 0..<3) func rulesThatDoNotQueueResendAfterARestart(kind: Int) throws {
+    @Test("a rule that does not queue messages resends its retained messages after a restart", arguments: 0..<3)
+    func rulesThatDoNotQueueResendAfterARestart(kind: Int) throws {
         let original = self.table.configuration
         if kind == 0 { self.table.configuration.outgoing[0].qos = .atMostOnce }
         if kind == 1 { self.table.configuration.upgradesQoS = false }
@@ -79,7 +83,8 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: false) == [])
     }
 
-    @Test func aRemovedRemoteFilterIsRememberedUntilTheRemoteConfirms() throws {
+    @Test("a removed incoming filter is remembered until the remote broker confirms the unsubscription")
+    func aRemovedRemoteFilterIsRememberedUntilTheRemoteConfirms() throws {
         self.table.configuration.incoming = ["x/#", "y"]
         try self.table.connect(lost: true)
         self.table.configuration.incoming = ["y"]
@@ -92,7 +97,8 @@ struct LocalSessionTests {
         #expect(Array(self.table.held.keys) == ["$bridge/in/y"])
     }
 
-    @Test func qos2WaitsUntilThePairingIsStored() throws {
+    @Test("with a QoS 2 rule, nothing is sent until the pairing is stored")
+    func qos2WaitsUntilThePairingIsStored() throws {
         #expect(try self.table.open().maySend)
         self.table.configuration.outgoing[0].qos = .exactlyOnce
         var session = try self.table.open()
@@ -105,7 +111,8 @@ struct LocalSessionTests {
         #expect(try self.table.open().isPaired)
     }
 
-    @Test func aRefusalNamesTheFilter() throws {
+    @Test("the error for a refused local subscription names the filter")
+    func aRefusalNamesTheFilter() throws {
         var session = LocalSession(try BridgePlan(self.table.configuration), subscriptions: [])
         let problem = session.onPacket(.subAck(SubAck(packetID: 1, reasons: [.quotaExceeded])))
         #expect(problem?.contains("a/#") == true)

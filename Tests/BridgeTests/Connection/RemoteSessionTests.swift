@@ -17,7 +17,8 @@ struct RemoteSessionTests {
         #expect(action == expected)
     }
 
-    @Test mutating func aLostSessionIsRememberedAcrossConnections() {
+    @Test("a lost remote session is still remembered after a later connection resumes its replacement")
+    mutating func aLostSessionIsRememberedAcrossConnections() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()
         self.accept(present: true, .resume)
@@ -29,7 +30,8 @@ struct RemoteSessionTests {
         #expect(doubts == [.lostSession, .none])
     }
 
-    @Test mutating func aLostConnAckRenewsTheSubscriptions() {
+    @Test("a missing CONNACK causes the subscriptions to be renewed")
+    mutating func aLostConnAckRenewsTheSubscriptions() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()
         self.session.onConnAckMissing()
@@ -37,7 +39,8 @@ struct RemoteSessionTests {
         #expect(self.session.needsSubscriptions)
     }
 
-    @Test mutating func mqtt31KeepsItsReceiptsUnlessTheSessionWasDiscarded() {
+    @Test("with MQTT 3.1, receipts are kept unless the session was discarded")
+    mutating func mqtt31KeepsItsReceiptsUnlessTheSessionWasDiscarded() {
         self.accept(.v31, present: false, .resume)
         self.accept(.v31, clean: true, present: false, .reconnect)
         #expect(self.session.isDiscarded)

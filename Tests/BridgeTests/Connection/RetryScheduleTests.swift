@@ -52,7 +52,8 @@ struct RetryScheduleTests {
     private let partition = PeerActivity(hasPeers: true, isPeerUnreachable: true)
     private let takeover = Disconnect(reason: .sessionTakenOver)
 
-    @Test func addressesAreTriedInOrderAndPausesDouble() throws {
+    @Test("addresses are tried in order, and the pause between rounds doubles up to a minute")
+    func addressesAreTriedInOrderAndPausesDouble() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for seconds: Int64 in [1, 2, 4, 8, 16, 32, 60, 60] {
             #expect(driver.attempt.server.host == "a")
@@ -63,7 +64,8 @@ struct RetryScheduleTests {
         #expect(driver.end(seconds: 10).isPause(upTo: 1))
     }
 
-    @Test func eachRoundFallsBackFromMQTT5() throws {
+    @Test("each round falls back from MQTT 5 to MQTT 3.1.1 with and then without the bridge flag")
+    func eachRoundFallsBackFromMQTT5() throws {
         let driver = try Driver()
         for seconds: Int64 in [1, 2] {
             #expect(driver.attempt.dialect == .init(version: .v5))
@@ -75,13 +77,15 @@ struct RetryScheduleTests {
         }
     }
 
-    @Test func aFixedVersionAndATimeoutCauseNoFallback() throws {
+    @Test("there is no version fallback if the version is fixed or the attempt timed out")
+    func aFixedVersionAndATimeoutCauseNoFallback() throws {
         let fixed = try Driver { $0.version = .v5 }
         #expect(fixed.fail(.closed).isPause(upTo: 1))
         #expect(try Driver().fail(.timedOut).isPause(upTo: 1))
     }
 
-    @Test func aVersionThatHasWorkedIsGivenUpOnlyAfterManyRounds() throws {
+    @Test("a version that has worked is abandoned only after many failed rounds")
+    func aVersionThatHasWorkedIsGivenUpOnlyAfterManyRounds() throws {
         let driver = try Driver()
         driver.end()
         for _ in 1...21 {
@@ -92,7 +96,8 @@ struct RetryScheduleTests {
         #expect(driver.attempt.dialect.version == .v311)
     }
 
-    @Test func theWillIsWeakenedOnRequest() throws {
+    @Test("the will loses its retain flag and its QoS if the remote broker does not support them")
+    func theWillIsWeakenedOnRequest() throws {
         let driver = try Driver { $0.stateTopic = "state" }
         #expect(driver.refuse(.retainNotSupported) == .fallBack)
         #expect(driver.refuse(.qosNotSupported) == .fallBack)
@@ -100,7 +105,8 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
-    @Test func aRefusedHealthWillIsOmittedForOneConnection() throws {
+    @Test("a refused health will is omitted for one connection")
+    func aRefusedHealthWillIsOmittedForOneConnection() throws {
         let driver = try Driver { $0.healthTopic = "health" }
         #expect(driver.attempt.hasHealthWill)
         #expect(driver.refuse(.notAuthorized) == .fallBack && !driver.attempt.hasHealthWill)
@@ -108,7 +114,8 @@ struct RetryScheduleTests {
         #expect(driver.attempt.hasHealthWill)
     }
 
-    @Test func redirectionsAreLimitedAndKeepTheCertificateName() throws {
+    @Test("at most five redirections are followed, and they keep the original certificate name")
+    func redirectionsAreLimitedAndKeepTheCertificateName() throws {
         let driver = try Driver(["mqtts://a"])
         for index in 1...5 {
             #expect(driver.refuse(.serverMoved, reference: "b\(index):99") == .fallBack)
@@ -124,7 +131,8 @@ struct RetryScheduleTests {
         #expect(driver.attempt.server.host == "a")
     }
 
-    @Test func theNetworkFailsOnlyIfNoAddressResponds() throws {
+    @Test("the network counts as failing only while no address responds")
+    func theNetworkFailsOnlyIfNoAddressResponds() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for time: UInt64 in 5...8 { driver.fail(at: time) }
         #expect(driver.schedule.networkFailingSince == .uptimeNanoseconds(5))
@@ -133,7 +141,8 @@ struct RetryScheduleTests {
         #expect(driver.schedule.networkFailingSince == nil)
     }
 
-    @Test func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
+    @Test("a takeover causes a long pause, except for the first one in an intact cluster")
+    func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
         #expect(try Driver().end(self.takeover).isLong)
         #expect(try Driver().end(self.takeover, peers: self.partition).isLong)
         let driver = try Driver()
@@ -141,20 +150,23 @@ struct RetryScheduleTests {
         #expect(driver.end(self.takeover, peers: PeerActivity(hasPeers: true)).isLong)
     }
 
-    @Test func shortConnectionsCauseALongPauseOnlyDuringAPartition() throws {
+    @Test("repeated short connections cause a long pause only during a network partition")
+    func shortConnectionsCauseALongPauseOnlyDuringAPartition() throws {
         let single = try Driver()
         for _ in 1...20 { #expect(single.end(progress: true).isPause(upTo: 1)) }
         let driver = try Driver()
         for count in 1...3 { #expect(driver.end(peers: self.partition).isLong == (count == 3)) }
     }
 
-    @Test func theSearchForAMessageIsFastButLimited() throws {
+    @Test("during a network partition, the search for a suspect message gets only nine fast retries")
+    func theSearchForAMessageIsFastButLimited() throws {
         let driver = try Driver()
         for _ in 1...9 { #expect(driver.end(suspect: true, peers: self.partition).isPause(upTo: 1)) }
         #expect(driver.end(suspect: true, peers: self.partition).isLong)
     }
 
-    @Test func anAddressThatNeverServesIsSkipped() throws {
+    @Test("an address whose connections keep ending without progress is skipped")
+    func anAddressThatNeverServesIsSkipped() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for seconds: Int64 in [1, 2, 4] {
             #expect(driver.attempt.server.host == "a")
@@ -163,7 +175,8 @@ struct RetryScheduleTests {
         #expect(driver.attempt.server.host == "b")
     }
 
-    @Test func theDisplayedAddressHasNoToken() throws {
+    @Test("the displayed address omits a token in the URL's query")
+    func theDisplayedAddressHasNoToken() throws {
         #expect(try Driver(["wss://a/mqtt?token=secret"]).attempt.displayAddress == "wss://a:443/mqtt")
     }
 }

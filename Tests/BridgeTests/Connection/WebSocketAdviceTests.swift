@@ -4,10 +4,13 @@ import Testing
 @testable import DunlinClient
 
 struct WebSocketAdviceTests {
-    @Test(arguments: [
-        ("connection reset by peer", "; check the scheme, port and path in 'to'"),
-        ("the server sent no valid response to the WebSocket upgrade; check the port", ""),
-    ])
+    @Test(
+        "a failed WebSocket upgrade adds advice only if the error contains none",
+        arguments: [
+            ("connection reset by peer", "; check the scheme, port and path in 'to'"),
+            ("the server sent no valid response to the WebSocket upgrade; check the port", ""),
+        ]
+    )
     func failedUpgradeGivesAdviceOnce(problem: String, advice: String) {
         let configuration = BridgeConfiguration(name: "hq", to: ["ws://hq"], clientID: "gateway", outgoing: ["a"])
         let text = AttemptFailure.transport(problem, .webSocket).text(for: "ws://hq", configuration)

@@ -23,7 +23,8 @@ import Testing
         }
     }
 
-    @Test func settingsThatCirculateMessagesAreRefused() {
+    @Test("bridges whose rules would forward messages in a loop are refused")
+    func settingsThatCirculateMessagesAreRefused() {
         #expect(self.problem(both: ["plant/#"], second: ["plant/alarm/#"])?.contains("plant/alarm/#") == true)
         #expect(self.problem(in: [BridgeRule("site/#", as: "#")], second: [BridgeRule("a/+", as: "site/a/+")]) != nil)
         #expect(self.problem(in: ["#"], second: [BridgeRule("#", as: "site/#")]) != nil)
@@ -32,7 +33,8 @@ import Testing
         )
     }
 
-    @Test func settingsWithoutALoopAreAccepted() {
+    @Test("bridges whose rules form no loop are accepted")
+    func settingsWithoutALoopAreAccepted() {
         #expect(self.problem(out: ["plant/#"], second: ["plant/alarm/#"]) == nil)
         #expect(self.problem(both: ["plant/#"], second: ["plant/#"], to: "other") == nil)
         #expect(self.problem(in: [BridgeRule("a/#", as: "b/#")], second: ["a/#"]) == nil)
@@ -41,7 +43,11 @@ import Testing
         #expect(self.problem(both: [rule], second: [BridgeRule("plant/alarm/#", as: "site/alarm/#")]) == nil)
     }
 
-    @Test(arguments: [1, 3, 200], [true, false])
+    @Test(
+        "messages that circulate in a loop are discarded, and the loop is reported once",
+        arguments: [1, 3, 200],
+        [true, false]
+    )
     func circulatingMessagesAreDiscardedAndReported(count: Int, isOutgoing: Bool) throws {
         let rig = try SpliceRig()
         let root = isOutgoing ? "out" : "commands"
@@ -59,7 +65,8 @@ import Testing
         #expect(rig.notices.count { if case .loop = $0 { true } else { false } } == 1)
     }
 
-    @Test func aRepeatedMessageIsTestedOnceAndNeverDiscarded() throws {
+    @Test("a message that merely repeats is tested for a loop once and never discarded")
+    func aRepeatedMessageIsTestedOnceAndNeverDiscarded() throws {
         let rig = try SpliceRig()
         for _ in 0..<1_000 { rig.fromLocal(self.message("out/a", 0, .atMostOnce)) }
         let sent = self.publishes(rig.toRemote())

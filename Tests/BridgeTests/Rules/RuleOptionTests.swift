@@ -4,7 +4,8 @@ import Protocol
 import Testing
 
 @Suite struct RuleOptionTests: SpliceSuite {
-    @Test func exceptionsApplyInBothDirectionsAndYieldToLaterRules() throws {
+    @Test("a rule's exceptions apply in both directions, and a later rule can match an excepted topic")
+    func exceptionsApplyInBothDirectionsAndYieldToLaterRules() throws {
         let rig = try SpliceRig { settings, _ in
             settings.outgoing = [
                 BridgeRule("a/#", except: ["a/x/#"], as: "first/#"), BridgeRule("a/#", as: "second/#"),
@@ -17,7 +18,7 @@ import Testing
         #expect(self.publishes(rig.toLocal()).map(\.topic) == ["b/x/1"])
     }
 
-    @Test(arguments: ["a#", "", "debug/#"])
+    @Test("an exception that is invalid or outside its rule's filter is refused", arguments: ["a#", "", "debug/#"])
     func anExceptionMustBeAFilterWithinTheRule(filter: String) {
         let bridge = BridgeConfiguration(
             name: "a",
@@ -28,10 +29,13 @@ import Testing
         #expect(throws: BridgeConfigurationError.self) { try bridge.validate() }
     }
 
-    @Test(arguments: [
-        (true, "reply/1", "site/reply/1"), (true, "site/reply/1", "site/reply/1"), (true, "$other", "$other"),
-        (false, "site/reply/1", "reply/1"), (false, "other/1", "other/1"),
-    ])
+    @Test(
+        "a response topic is renamed so that the response can return through the bridge",
+        arguments: [
+            (true, "reply/1", "site/reply/1"), (true, "site/reply/1", "site/reply/1"), (true, "$other", "$other"),
+            (false, "site/reply/1", "reply/1"), (false, "other/1", "other/1"),
+        ]
+    )
     func aResponseTopicIsRenamedForTheWayBack(isOutgoing: Bool, topic: String, expected: String) throws {
         let rig = try SpliceRig { settings, _ in
             (settings.outgoing, settings.incoming, settings.both) = ([], [], [BridgeRule("#", as: "site/#")])

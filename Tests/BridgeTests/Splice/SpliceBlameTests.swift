@@ -5,7 +5,7 @@ import Testing
 
 /// Faults of the link or of the remote broker must not be blamed on messages.
 @Suite struct SpliceBlameTests: SpliceSuite {
-    @Test(arguments: [1, 30, 50])
+    @Test("a message that connection resets keep interrupting is not rejected", arguments: [1, 30, 50])
     func keepsAMessageThatResetsKeepInterrupting(lifetime: Int) throws {
         let rig = try SpliceRig(.v311)
         var transmissions = 0
@@ -22,7 +22,7 @@ import Testing
         #expect(transmissions >= 15)
     }
 
-    @Test(arguments: [1, 30] as [Int64])
+    @Test("a suspect message is rejected only if the last close follows it promptly", arguments: [1, 30] as [Int64])
     func rejectsOnlyIfTheLastCloseIsPrompt(lastDelay: Int64) throws {
         let rig = try SpliceRig(.v311)
         for attempt in 1...6 {
@@ -44,7 +44,8 @@ import Testing
         #expect(rig.rejected == (lastDelay == 1 ? 1 : 0))
     }
 
-    @Test func largeIncomingPacketsDoNotHideADiscardedMessage() throws {
+    @Test("a large incoming packet does not postpone the timeout of a message that was skipped")
+    func largeIncomingPacketsDoNotHideADiscardedMessage() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
         rig.fromRemote(self.ack(.pubAck, 2))
@@ -54,7 +55,8 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test func limitsTheMessagesThatOvertakeAnUnacknowledgedOne() throws {
+    @Test("sending pauses when 16,384 messages have been sent from the oldest unacknowledged one onwards")
+    func limitsTheMessagesThatOvertakeAnUnacknowledgedOne() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...16_384 {
             rig.fromLocal(self.message("out/a", id))

@@ -15,7 +15,8 @@ struct SpliceCoalescingTests: SpliceSuite {
         return rig
     }
 
-    @Test func aSteadyStreamWaitsFiveMillisecondsAtMost() throws {
+    @Test("coalescing delays a steady stream by at most five milliseconds")
+    func aSteadyStreamWaitsFiveMillisecondsAtMost() throws {
         let rig = try self.rig()
         rig.advance(.milliseconds(4))
         #expect(!rig.splice.readsLocal)
@@ -23,7 +24,8 @@ struct SpliceCoalescingTests: SpliceSuite {
         #expect(rig.splice.readsLocal)
     }
 
-    @Test func theLastAcknowledgementEndsTheWait() throws {
+    @Test("the last outstanding acknowledgement ends the coalescing delay")
+    func theLastAcknowledgementEndsTheWait() throws {
         let rig = try self.rig()
         rig.fromRemote(self.ack(.pubAck, 1))
         #expect(!rig.splice.readsLocal)
@@ -31,13 +33,15 @@ struct SpliceCoalescingTests: SpliceSuite {
         #expect(rig.splice.readsLocal)
     }
 
-    @Test func anIncomingMessageEndsTheWait() throws {
+    @Test("an incoming message ends the coalescing delay")
+    func anIncomingMessageEndsTheWait() throws {
         let rig = try self.rig()
         rig.fromRemote(self.message("commands/a", 1))
         #expect(rig.splice.readsLocal)
     }
 
-    @Test func occasionalMessagesLargeReadsAndBacklogsDoNotWait() throws {
+    @Test("occasional messages, large reads and backlogs are not delayed for coalescing")
+    func occasionalMessagesLargeReadsAndBacklogsDoNotWait() throws {
         #expect(try self.rig(gap: .milliseconds(10)).splice.readsLocal)
         #expect(try self.rig(size: 16 << 10).splice.readsLocal)
         #expect(try self.rig(window: 4).splice.readsLocal)

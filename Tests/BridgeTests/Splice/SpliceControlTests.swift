@@ -25,7 +25,10 @@ import Testing
         )
     }
 
-    @Test(arguments: [(100, 32_868), (32_768, 1), (40_000, 7232)] as [(UInt16, UInt16)])
+    @Test(
+        "SUBSCRIBE uses a packet identifier half the range away from the messages in flight",
+        arguments: [(100, 32_868), (32_768, 1), (40_000, 7232)] as [(UInt16, UInt16)]
+    )
     func subscribesHalfTheRangeAway(inFlight: UInt16, id: UInt16) throws {
         let rig = try SpliceRig(starts: false) { $1.subscribes = true }
         #expect(rig.toLocal() == [.pingReq])
@@ -38,14 +41,17 @@ import Testing
         #expect(rig.notices == [.lowerQoS(.atLeastOnce), .subscribed])
     }
 
-    @Test(arguments: [true, false])
+    @Test("the bridge subscribes again only if the remote session was lost", arguments: [true, false])
     func subscribesAgainOnlyIfTheSessionWasLost(isPresent: Bool) throws {
         let rig = try SpliceRig(starts: false) { $1.remote.sessionPresent = isPresent }
         rig.advance(.seconds(1))
         #expect(rig.toRemote().count == (isPresent ? 0 : 1))
     }
 
-    @Test(arguments: [ProtocolVersion.v5, .v311])
+    @Test(
+        "a filter is reported as removed only if the remote broker confirms the removal",
+        arguments: [ProtocolVersion.v5, .v311]
+    )
     func reportsOnlyConfirmedRemovals(version: ProtocolVersion) throws {
         let rig = try SpliceRig(version, starts: false) { $1.removedFilters = ["a", "b"] }
         rig.fromLocal(.pingResp)
@@ -54,7 +60,8 @@ import Testing
         #expect(rig.notices == [.subscribed, .unsubscribed(version == .v5 ? ["b"] : ["a", "b"])])
     }
 
-    @Test func splitsFiltersAtTheServiceLimit() throws {
+    @Test("filters beyond the service's limit per SUBSCRIBE are sent in another packet")
+    func splitsFiltersAtTheServiceLimit() throws {
         let rig = try SpliceRig(starts: false) {
             $0.service = .aws
             $0.incoming = (1...9).map { BridgeRule("\($0)", qos: .exactlyOnce) }
@@ -70,7 +77,10 @@ import Testing
         #expect(rig.notices.isEmpty)
     }
 
-    @Test(arguments: [true, false])
+    @Test(
+        "a refused or unanswered subscription is retried after a minute while sending continues",
+        arguments: [true, false]
+    )
     func keepsSendingAndRetriesAFailedSubscription(isRefused: Bool) throws {
         let rig = try SpliceRig {
             $0.incoming = ["a", "b"]
@@ -95,7 +105,8 @@ import Testing
         #expect(rig.notices.last == .subscribed)
     }
 
-    @Test func pingsAtTheServersIntervalAndDetectsSilenceWhileSending() throws {
+    @Test("pings follow the server's keep-alive, and an unresponsive server is detected while sending")
+    func pingsAtTheServersIntervalAndDetectsSilenceWhileSending() throws {
         let rig = try SpliceRig { $1.remote.properties.serverKeepAlive = 10 }
         rig.advance(.seconds(5))
         rig.fromRemote(self.message("commands/a", 0, .atMostOnce))
@@ -110,7 +121,7 @@ import Testing
         #expect(rig.ending == .keepAliveTimeout)
     }
 
-    @Test(arguments: [0, 60])
+    @Test("a slow write times out only when it stops making progress", arguments: [0, 60])
     func aWriteTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
         let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
         rig.completesWrites = false
@@ -124,7 +135,8 @@ import Testing
         #expect(rig.ending == .keepAliveTimeout)
     }
 
-    @Test func theStateTopicUsesTheWindowAndMayBeRefused() throws {
+    @Test("the state message counts against the window, and its refusal is harmless")
+    func theStateTopicUsesTheWindowAndMayBeRefused() throws {
         let rig = try SpliceRig(starts: false) {
             $0.stateTopic = "state"
             $1.remote.properties.receiveMaximum = 1
@@ -141,7 +153,8 @@ import Testing
         #expect(rig.rejected == 0)
     }
 
-    @Test func theHealthMessageBypassesAFullWindowAndIsRepeatedUntilAcknowledged() throws {
+    @Test("the health message bypasses a full window and is repeated until it is acknowledged")
+    func theHealthMessageBypassesAFullWindowAndIsRepeatedUntilAcknowledged() throws {
         let rig = try SpliceRig {
             $0.healthTopic = "state"
             $1.remote.properties.receiveMaximum = 1
@@ -162,7 +175,8 @@ import Testing
         #expect(rig.toRemote() == [self.state("short", 32_768)])
     }
 
-    @Test func stoppingFinishesHandshakesAndStartsNoOthers() throws {
+    @Test("stopping completes the open exchanges and starts no new ones")
+    func stoppingFinishesHandshakesAndStartsNoOthers() throws {
         let rig = try SpliceRig { settings, _ in settings.stateTopic = "state" }
         rig.fromRemote(self.ack(.pubAck, 32_768), self.message("commands/a", 8))
         rig.fromLocal(self.message("out/a", 1))
@@ -177,7 +191,8 @@ import Testing
         #expect(rig.ending == .stopped)
     }
 
-    @Test func passesLocalResponsesAndDisconnectionsToTheShell() throws {
+    @Test("a local SUBACK and a DISCONNECT from either broker are reported to the caller")
+    func passesLocalResponsesAndDisconnectionsToTheShell() throws {
         let rig = try SpliceRig()
         let response = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
         rig.fromLocal(response, .disconnect(Disconnect(reason: .sessionTakenOver)))
@@ -190,7 +205,10 @@ import Testing
         #expect(rig.ending == .remoteDisconnected(moved))
     }
 
-    @Test(arguments: [true, false])
+    @Test(
+        "no message is sent until the PUBREL sweep has finished, and a stalled sweep times out",
+        arguments: [true, false]
+    )
     func sendsNoMessageUntilTheSweepHasFinished(finishes: Bool) throws {
         let rig = try SpliceRig(starts: false) { $1.sweep = ReleaseSweep(from: 1, keeping: [2], packetIDMax: 3) }
         rig.fromLocal(self.message("out/a", 2, .exactlyOnce))

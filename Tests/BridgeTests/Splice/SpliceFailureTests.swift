@@ -4,7 +4,8 @@ import Protocol
 import Testing
 
 @Suite struct SpliceFailureTests: SpliceSuite {
-    @Test func reportsOneRejectionAMinute() throws {
+    @Test("at most one rejection a minute is reported, but every one becomes a dead letter")
+    func reportsOneRejectionAMinute() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...3 {
             rig.fromLocal(self.message("old/\(id)", id))
@@ -15,7 +16,8 @@ import Testing
         #expect(rig.deadLetters == [1, 2, 3])
     }
 
-    @Test func rejectsMessagesThatCannotBeSent() throws {
+    @Test("a message that is too large or has no valid remote topic is rejected and acknowledged")
+    func rejectsMessagesThatCannotBeSent() throws {
         let rig = try SpliceRig {
             $0.service = .aws
             $0.outgoing = [BridgeRule("out/#", as: "#")]
@@ -35,7 +37,8 @@ import Testing
         #expect(rig.rejected == 4)
     }
 
-    @Test func releasesTheIdentifierOfAnUnsentMessage() throws {
+    @Test("the PUBREL of a rejected QoS 2 message is forwarded although the message was not sent")
+    func releasesTheIdentifierOfAnUnsentMessage() throws {
         let rig = try SpliceRig { settings, _ in settings.maximumPacketSize = 2000 }
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce, size: 2000))
         #expect(rig.toLocal() == [self.ack(.pubRec, 1)])
@@ -43,7 +46,11 @@ import Testing
         #expect(rig.toRemote() == [self.ack(.pubRel, 1)])
     }
 
-    @Test(arguments: [0x93, 0x96, 0x97] as [UInt8], [true, false])
+    @Test(
+        "throttling by the remote broker halves the window, which then recovers gradually",
+        arguments: [0x93, 0x96, 0x97] as [UInt8],
+        [true, false]
+    )
     func halvesTheWindowAndRecovers(code: UInt8, disconnects: Bool) throws {
         let rig = try SpliceRig {
             $0.messageRate = 1000
@@ -63,7 +70,10 @@ import Testing
         #expect(rig.splice.localWindow == 100)
     }
 
-    @Test(arguments: [40, nil] as [Int?])
+    @Test(
+        "a DISCONNECT for too high a rate halves the configured or measured message rate",
+        arguments: [40, nil] as [Int?]
+    )
     func halvesTheConfiguredOrMeasuredRate(rate: Int?) throws {
         let rig = try SpliceRig { settings, _ in settings.messageRate = rate }
         for _ in 0..<40 { rig.fromLocal(self.message("out/a", 0, .atMostOnce)) }
@@ -74,7 +84,8 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test func blamesNoMessageWithoutAPingResponse() throws {
+    @Test("no message is blamed for a disconnection unless a ping was answered first")
+    func blamesNoMessageWithoutAPingResponse() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
             rig.fromRemote(.pingResp)
@@ -86,7 +97,10 @@ import Testing
         #expect(rig.rejected == 0)
     }
 
-    @Test(arguments: ["timeout", "network", "takeover", "shutdown", "progress"])
+    @Test(
+        "a timeout, network failure, takeover, shutdown or close after progress blames no message",
+        arguments: ["timeout", "network", "takeover", "shutdown", "progress"]
+    )
     func otherEndingsNeverBlameAMessage(cause: String) throws {
         let rig = try SpliceRig()
         for attempt: UInt16 in 1...10 {
@@ -104,7 +118,8 @@ import Testing
         }
     }
 
-    @Test func theTimeoutStartsWhenTheLastByteHasLeft() throws {
+    @Test("the acknowledgement timeout starts when the message's last byte has been written")
+    func theTimeoutStartsWhenTheLastByteHasLeft() throws {
         let rig = try SpliceRig()
         rig.completesWrites = false
         rig.fromLocal(self.message("out/a", 1, size: 100_000))
@@ -118,7 +133,8 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test func laterAcknowledgementsDoNotHideADiscardedMessage() throws {
+    @Test("acknowledgements of later messages do not postpone the timeout of an earlier one")
+    func laterAcknowledgementsDoNotHideADiscardedMessage() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
         rig.advance(.seconds(59))
@@ -127,7 +143,8 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test func slowProgressIsNoTimeout() throws {
+    @Test("slow acknowledgements and a slowly arriving packet cause no timeout until progress stops")
+    func slowProgressIsNoTimeout() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...4 { rig.fromLocal(self.message("out/a", id, .exactlyOnce)) }
         for id: UInt16 in 1...4 {

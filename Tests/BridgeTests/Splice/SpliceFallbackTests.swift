@@ -4,7 +4,8 @@ import Protocol
 import Testing
 
 @Suite struct SpliceFallbackTests: SpliceSuite {
-    @Test func finishesMessagesInFlightBeforeChangingQoS() throws {
+    @Test("the QoS fallback starts or ends only after the messages in flight have completed")
+    func finishesMessagesInFlightBeforeChangingQoS() throws {
         let rig = try SpliceRig { $1.fallback = QoSFallback(isWanted: true, resumed: [1]) }
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce), self.message("out/a", 2, .exactlyOnce))
         rig.fromRemote(self.ack(.pubRec, 1))
@@ -20,7 +21,11 @@ import Testing
         #expect(rig.rejected == 0)
     }
 
-    @Test(arguments: ["state", "denied/#", "site/retained"], [QoS.atMostOnce, .atLeastOnce])
+    @Test(
+        "only the packet that makes the remote broker close the connection is withheld, and it is retried",
+        arguments: ["state", "denied/#", "site/retained"],
+        [QoS.atMostOnce, .atLeastOnce]
+    )
     func withholdsOnlyThePacketThatClosesTheConnection(denied: String, stateQoS: QoS) throws {
         let rig = try SpliceRig(.v311, starts: false) {
             $0.stateTopic = "state"

@@ -6,7 +6,10 @@ import Testing
 
 @Suite struct SpliceFuzzTests: SpliceSuite {
     /// The rig also checks that all output is valid MQTT and that deadlines advance.
-    @Test(arguments: ProtocolVersion.allCases)
+    @Test(
+        "corrupt bytes from the remote broker have the same effect however they are split into reads",
+        arguments: ProtocolVersion.allCases
+    )
     func corruptRemoteBytesHaveTheSameEffectHoweverTheyAreSplit(version: ProtocolVersion) throws {
         for seed: UInt64 in 0..<TestEnvironment.scaled(40, full: 600) {
             var random = SplitMix64(seed: seed)

@@ -4,7 +4,10 @@ import Protocol
 import Testing
 
 @Suite struct SpliceIncomingTests: SpliceSuite {
-    @Test(arguments: ProtocolVersion.allCases)
+    @Test(
+        "an incoming message is acknowledged only after the local broker has acknowledged it",
+        arguments: ProtocolVersion.allCases
+    )
     func acknowledgesOnlyAfterTheLocalBroker(version: ProtocolVersion) throws {
         let rig = try SpliceRig(version)
         rig.fromRemote(
@@ -28,7 +31,8 @@ import Testing
         #expect(rig.received == 3)
     }
 
-    @Test func acceptsAnyNumberOfMessagesEvenBeforeSubAck() throws {
+    @Test("incoming messages are accepted beyond the Receive Maximum, even before SUBACK")
+    func acceptsAnyNumberOfMessagesEvenBeforeSubAck() throws {
         let rig = try SpliceRig {
             $1.subscribes = true
             $1.local.properties.receiveMaximum = 2
@@ -39,7 +43,10 @@ import Testing
         #expect(rig.splice.readsRemote)
     }
 
-    @Test(arguments: [(QoS.atLeastOnce, AckKind.pubAck), (.exactlyOnce, .pubRec)])
+    @Test(
+        "unmatched and refused incoming messages are acknowledged in their order of arrival",
+        arguments: [(QoS.atLeastOnce, AckKind.pubAck), (.exactlyOnce, .pubRec)]
+    )
     func unmatchedAndRefusedMessagesAreAcknowledgedInOrder(qos: QoS, kind: AckKind) throws {
         let rig = try SpliceRig()
         rig.fromRemote(
@@ -56,7 +63,8 @@ import Testing
         #expect(rig.received == 1)
     }
 
-    @Test func aFullLocalBrokerLeavesTheMessageAtTheRemote() throws {
+    @Test("a message that a full local broker refuses is not acknowledged to the remote broker")
+    func aFullLocalBrokerLeavesTheMessageAtTheRemote() throws {
         let rig = try SpliceRig()
         rig.fromRemote(self.message("commands/a", 1))
         rig.fromLocal(self.ack(.pubAck, 1, .quotaExceeded))
@@ -64,7 +72,8 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
-    @Test func aFullLocalBrokerStillDrainsItsQueue() throws {
+    @Test("outgoing messages are still sent for a while after a full local broker refuses an incoming one")
+    func aFullLocalBrokerStillDrainsItsQueue() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 7))
         rig.fromRemote(self.message("commands/a", 1))
@@ -78,7 +87,7 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
-    @Test(arguments: [200, 100_000])
+    @Test("an incoming message that is too large is acknowledged and skipped", arguments: [200, 100_000])
     func skipsAnOversizeMessage(size: Int) throws {
         let rig = try SpliceRig {
             $1.local.properties.maximumPacketSize = 100
@@ -96,7 +105,8 @@ import Testing
         #expect(rig.rejected == 1)
     }
 
-    @Test func rejectsAMessageWithInvalidProperties() throws {
+    @Test("an incoming message with invalid properties is acknowledged and rejected")
+    func rejectsAMessageWithInvalidProperties() throws {
         let rig = try SpliceRig { settings, _ in settings.incoming = ["a"] }
         // The response topic is "#".
         rig.fromRemote(bytes: [0x32, 10, 0, 1, 0x61, 0, 1, 4, 0x08, 0, 1, 0x23])
@@ -107,6 +117,7 @@ import Testing
 
     /// Both wildcards, a topic alias, and a second CONNACK.
     @Test(
+        "a protocol error by the remote broker ends the connection",
         arguments: [
             [0x30, 4, 0, 1, 0x23, 0], [0x30, 4, 0, 1, 0x2B, 0], [0x30, 6, 0, 0, 3, 0x23, 0, 1], [0x20, 3, 0, 0, 0],
         ] as [[UInt8]]
@@ -118,7 +129,10 @@ import Testing
         #expect(rig.toLocal().isEmpty)
     }
 
-    @Test(arguments: [UInt16(1_000), 1_100])
+    @Test(
+        "with more than 1,024 open QoS 2 exchanges, PUBCOMP packets are sent newest first",
+        arguments: [UInt16(1_000), 1_100]
+    )
     func aFloodOfExchangesIsCompletedNewestFirst(count: UInt16) throws {
         let rig = try SpliceRig()
         for id in 1...count {

@@ -4,7 +4,10 @@ import Protocol
 import Testing
 
 @Suite struct SpliceOutgoingTests: SpliceSuite {
-    @Test(arguments: ProtocolVersion.allCases)
+    @Test(
+        "an outgoing message is acknowledged only after the remote broker has acknowledged it",
+        arguments: ProtocolVersion.allCases
+    )
     func acknowledgesOnlyAfterTheRemote(version: ProtocolVersion) throws {
         let rig = try SpliceRig(version)
         rig.fromLocal(
@@ -31,7 +34,8 @@ import Testing
         #expect(rig.splice.deadline == nil)
     }
 
-    @Test func aReleasedIdentifierIsReusedOnlyAfterItsCompletion() throws {
+    @Test("a released packet identifier is reused only after its PUBCOMP")
+    func aReleasedIdentifierIsReusedOnlyAfterItsCompletion() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.ack(.pubRel, 5), self.message("out/a", 5, .exactlyOnce))
         #expect(rig.toRemote() == [self.ack(.pubRel, 5)])
@@ -40,7 +44,8 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 5, .exactlyOnce)])
     }
 
-    @Test func respondsToAnUnknownReceiptAndIgnoresOtherUnknownAcknowledgements() throws {
+    @Test("an unknown PUBREC is answered with PUBREL, and other unknown acknowledgements are ignored")
+    func respondsToAnUnknownReceiptAndIgnoresOtherUnknownAcknowledgements() throws {
         let rig = try SpliceRig { settings, _ in settings.outgoing = ["out/#"] }
         rig.fromLocal(self.message("out/a", 1))
         _ = rig.toRemote()
@@ -50,7 +55,8 @@ import Testing
         #expect(rig.ending == nil)
     }
 
-    @Test func anEarlyReceiptDoesNotReleaseAMessageThatIsThenResent() throws {
+    @Test("a PUBREC that arrives before its message is resent does not release the message")
+    func anEarlyReceiptDoesNotReleaseAMessageThatIsThenResent() throws {
         let rig = try SpliceRig()
         rig.fromRemote(self.ack(.pubRec, 1), self.ack(.pubRec, 9))
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce, dup: true))
@@ -63,7 +69,10 @@ import Testing
         #expect(rig.toRemote() == [self.ack(.pubRel, 1), self.ack(.pubRel, 9)])
     }
 
-    @Test(arguments: [QoS.atMostOnce, .atLeastOnce])
+    @Test(
+        "a QoS 2 message is sent at the remote broker's maximum QoS, and its local exchange completes",
+        arguments: [QoS.atMostOnce, .atLeastOnce]
+    )
     func lowersQoSAndCompletesTheLocalHandshake(qos: QoS) throws {
         let rig = try SpliceRig { $1.remote.properties.maximumQoS = qos }
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce, dup: true))
@@ -80,7 +89,7 @@ import Testing
         #expect(rig.sent == 1)
     }
 
-    @Test(arguments: [true, false])
+    @Test("the retain flag is cleared if the settings or the remote broker do not allow it", arguments: [true, false])
     func dropsTheRetainFlag(bySetting: Bool) throws {
         let rig = try SpliceRig {
             $0.forwardsRetain = !bySetting
@@ -90,7 +99,10 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 1)])
     }
 
-    @Test(arguments: [ProtocolVersion.v5, .v311])
+    @Test(
+        "MQTT 5 properties are forwarded, except for topic aliases and subscription identifiers",
+        arguments: [ProtocolVersion.v5, .v311]
+    )
     func forwardsPropertiesExceptThoseOfOneHop(version: ProtocolVersion) throws {
         let rig = try SpliceRig(version)
         var kept = Properties()
@@ -107,7 +119,8 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 1, properties: kept), self.message("site/b", 2)])
     }
 
-    @Test func observesTheSmallestWindow() throws {
+    @Test("the window is the smaller of the configured limit and the remote broker's Receive Maximum")
+    func observesTheSmallestWindow() throws {
         #expect(try SpliceRig(.v311).splice.localWindow == 20)
         #expect(try SpliceRig(.v311) { settings, _ in settings.maximumInflight = 1000 }.splice.localWindow == 1000)
         let rig = try SpliceRig {
@@ -121,7 +134,8 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 2)])
     }
 
-    @Test func limitsBytesInFlightButSendsALargerMessageAlone() throws {
+    @Test("the bytes in flight are limited, and a message above the limit is sent alone")
+    func limitsBytesInFlightButSendsALargerMessageAlone() throws {
         let rig = try SpliceRig { settings, _ in settings.service = .eventGrid }
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2, size: 70_000), self.message("out/a", 3))
         for id: UInt16 in 1...3 {
@@ -131,7 +145,7 @@ import Testing
         #expect(rig.sent == 3)
     }
 
-    @Test(arguments: [(1, 100), (20_000, 26)])
+    @Test("the service's message and byte rates are not exceeded in any second", arguments: [(1, 100), (20_000, 26)])
     func noSecondExceedsTheRates(size: Int, limit: Int) throws {
         let rig = try SpliceRig { settings, _ in settings.service = .aws }
         for _ in 0..<3 * limit { rig.fromLocal(self.message("out/a", 0, .atMostOnce, size: size)) }
@@ -145,7 +159,8 @@ import Testing
         #expect(rig.sent == 3 * limit)
     }
 
-    @Test func aFullSocketPausesTheOtherSideButNeverBoth() throws {
+    @Test("a full socket pauses reading from the other side, but both sides are never paused together")
+    func aFullSocketPausesTheOtherSideButNeverBoth() throws {
         let rig = try SpliceRig()
         rig.setWritable(remote: false)
         #expect(!rig.splice.readsLocal && rig.splice.readsRemote)
@@ -160,7 +175,8 @@ import Testing
         #expect(rig.ending == nil)
     }
 
-    @Test func heldMessagesAreBoundedAndDoNotBlockAcknowledgements() throws {
+    @Test("messages waiting to be sent are limited in size and do not block acknowledgements")
+    func heldMessagesAreBoundedAndDoNotBlockAcknowledgements() throws {
         let rig = try SpliceRig {
             $0.messageRate = 1
             $1.remote.properties.receiveMaximum = 2

@@ -8,7 +8,11 @@ import Testing
 @Suite struct SpliceRefusalTests: SpliceSuite {
     static let codes: [ReasonCode] = [.notAuthorized, .unspecifiedError, .quotaExceeded]
 
-    @Test(arguments: codes + [.messageRateTooHigh], [1, TestEnvironment.scaled(50, full: 1_500)])
+    @Test(
+        "if the remote broker refuses everything for a while, no message is lost or reordered",
+        arguments: codes + [.messageRateTooHigh],
+        [1, TestEnvironment.scaled(50, full: 1_500)]
+    )
     func aRemoteThatRefusesEverythingCostsNoMessageAndNoOrder(code: ReasonCode, count: Int) throws {
         let model = try QueueModel()
         model.publish(count)
@@ -23,7 +27,8 @@ import Testing
         #expect(model.rig.rejected == 0 && model.connections == 1)
     }
 
-    @Test func liveMessagesDuringAWrongACLKeepTheirOrder() throws {
+    @Test("messages published while a wrong ACL refuses them are later delivered in order")
+    func liveMessagesDuringAWrongACLKeepTheirOrder() throws {
         let model = try QueueModel()
         for second in 0..<200 {
             model.remote = { _ in second < 100 ? .refuse(.notAuthorized) : .accept }
@@ -33,7 +38,11 @@ import Testing
         #expect(model.accepted == Array(1...400))
     }
 
-    @Test(arguments: codes + [.packetTooLarge], [1, 20, TestEnvironment.scaled(100, full: 1_024)])
+    @Test(
+        "refused messages become dead letters and do not block the others",
+        arguments: codes + [.packetTooLarge],
+        [1, 20, TestEnvironment.scaled(100, full: 1_024)]
+    )
     func refusedMessagesBlockNoOthers(code: ReasonCode, window: Int) throws {
         let model = try QueueModel(window: window)
         let refused = Set<UInt16>([1, 60]).union(100..<140)
@@ -46,7 +55,8 @@ import Testing
         #expect(model.queue.isEmpty && model.connections == 1)
     }
 
-    @Test func aLoneRefusedMessageWaitsForAnotherWithoutDelayingIt() throws {
+    @Test("a single refused message stays queued until another is accepted, and does not delay it")
+    func aLoneRefusedMessageWaitsForAnotherWithoutDelayingIt() throws {
         let model = try QueueModel()
         model.remote = { $0 == 1 ? .refuse(.notAuthorized) : .accept }
         model.publish(1)
@@ -57,7 +67,11 @@ import Testing
         #expect(model.accepted == [2] && model.rig.deadLetters == [1])
     }
 
-    @Test(arguments: [1, 10, 200], [ReasonCode.quotaExceeded, .messageRateTooHigh])
+    @Test(
+        "refusals caused by a rate limit reject no message",
+        arguments: [1, 10, 200],
+        [ReasonCode.quotaExceeded, .messageRateTooHigh]
+    )
     func aRateLimitBlamesNoMessage(perSecond: Int, code: ReasonCode) throws {
         let model = try QueueModel(window: 100)
         var tokens = 0
@@ -74,7 +88,10 @@ import Testing
         #expect(model.queue.isEmpty && model.rig.rejected == 0)
     }
 
-    @Test(arguments: [true, false])
+    @Test(
+        "if the remote broker closes the connection on every message for a while, none is lost",
+        arguments: [true, false]
+    )
     func aRemoteThatClosesOnEverythingCostsNoMessage(refusesFirst: Bool) throws {
         let model = try QueueModel()
         model.publish(50)
@@ -86,7 +103,11 @@ import Testing
         #expect(model.accepted.sorted() == Array(1...50) && model.rig.rejected == 0)
     }
 
-    @Test(arguments: [1...1, 9...9, 20...20, 5...40] as [ClosedRange<UInt16>], [true, false])
+    @Test(
+        "messages that make the remote broker close the connection are found and become dead letters",
+        arguments: [1...1, 9...9, 20...20, 5...40] as [ClosedRange<UInt16>],
+        [true, false]
+    )
     func messagesThatCloseTheConnectionAreFound(poison: ClosedRange<UInt16>, refusesFirst: Bool) throws {
         let model = try QueueModel()
         model.publish(120)
@@ -97,7 +118,7 @@ import Testing
         #expect(model.connections <= (refusesFirst ? 2 : 4) * poison.count + 16)
     }
 
-    @Test(arguments: [true, false])
+    @Test("an ignored message becomes a dead letter only if other messages are acknowledged", arguments: [true, false])
     func anIgnoredMessageIsBlamedOnlyIfOthersAreAcknowledged(acceptsOthers: Bool) throws {
         let model = try QueueModel()
         model.publish(10)
@@ -106,7 +127,8 @@ import Testing
         #expect(model.rig.deadLetters == (acceptsOthers ? [1] : []))
     }
 
-    @Test func aRefusedExactlyOnceMessageEndsWithoutARelease() throws {
+    @Test("a QoS 2 message that is refused twice is rejected without a PUBREL")
+    func aRefusedExactlyOnceMessageEndsWithoutARelease() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce), self.message("out/b", 2))
         rig.fromRemote(self.ack(.pubRec, 1, .notAuthorized), self.ack(.pubAck, 2))

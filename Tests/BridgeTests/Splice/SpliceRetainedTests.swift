@@ -15,7 +15,10 @@ import Testing
         return self.publishes(rig.toLocal()).last?.properties.topicAlias != nil
     }
 
-    @Test(arguments: [ProtocolVersion.v5, .v311])
+    @Test(
+        "a resumed session requests retained messages only after its backlog has arrived",
+        arguments: [ProtocolVersion.v5, .v311]
+    )
     func aResumedSessionSubscribesAfterItsBacklog(version: ProtocolVersion) throws {
         let rig = try SpliceRig(version, fetchesRetained: true)
         for id: UInt16 in 1...40 {
@@ -35,7 +38,8 @@ import Testing
         #expect(rig.retainedNotices == [.retainedRequested, .retainedReceived])
     }
 
-    @Test func liveTrafficPostponesTheSubscriptionOnlyBriefly() throws {
+    @Test("live traffic postpones the request for retained messages only briefly")
+    func liveTrafficPostponesTheSubscriptionOnlyBriefly() throws {
         let rig = try SpliceRig(fetchesRetained: true)
         for id: UInt16 in 1...50 {
             rig.fromRemote(self.message("commands/a", id))
@@ -44,7 +48,8 @@ import Testing
         #expect(self.subscription(rig) != nil)
     }
 
-    @Test func eachGrantedFilterBringsOneCopy() throws {
+    @Test("each granted filter that matches a topic accounts for one stored retained message")
+    func eachGrantedFilterBringsOneCopy() throws {
         let rig = try SpliceRig(starts: false, fetchesRetained: true) {
             $0.incoming = ["a/#", "a/b", "refused/#"]
             $1.remote.sessionPresent = false
@@ -57,7 +62,8 @@ import Testing
         #expect(["a/b", "a/b", "a/b", "refused/a"].map { self.isStored($0, rig) } == [true, true, false, false])
     }
 
-    @Test func aNewRunnerRenewsItsSubscriptionsAtOnceWithoutRetainedMessages() throws {
+    @Test("a new runner renews its subscriptions at once and requests retained messages later")
+    func aNewRunnerRenewsItsSubscriptionsAtOnceWithoutRetainedMessages() throws {
         let rig = try SpliceRig(starts: false, fetchesRetained: true) { $1.subscribes = true }
         rig.fromLocal(.pingResp)
         let request = try #require(self.subscription(rig))
@@ -68,7 +74,8 @@ import Testing
         #expect(self.subscription(rig)?.subscriptions.map(\.retainHandling) == [.send])
     }
 
-    @Test func aPingConfirmsOnlyTheRetainedMessagesBeforeIt() throws {
+    @Test("a PINGRESP confirms only the retained QoS 0 messages sent before its PINGREQ")
+    func aPingConfirmsOnlyTheRetainedMessagesBeforeIt() throws {
         let rig = try SpliceRig()
         rig.retainedNotices = []
         let value = self.message("out/a", 0, .atMostOnce, retain: true)

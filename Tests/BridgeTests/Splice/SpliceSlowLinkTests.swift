@@ -4,7 +4,10 @@ import Protocol
 import Testing
 
 @Suite struct SpliceSlowLinkTests: SpliceSuite {
-    @Test(arguments: [0, 60])
+    @Test(
+        "a message in the kernel's send buffer times out only when the socket stops making progress",
+        arguments: [0, 60]
+    )
     func aMessageInTheKernelTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
         let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
         rig.fromLocal(self.message("out/a", 1, size: 400_000))
@@ -43,7 +46,8 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test func laterTrafficDoesNotHideAMessageThatHasLeft() throws {
+    @Test("later traffic on the socket does not postpone the timeout of a message that has left it")
+    func laterTrafficDoesNotHideAMessageThatHasLeft() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1))
         for second in 1...62 {
@@ -54,7 +58,8 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test func theTimeoutDoublesIfProgressIsHidden() throws {
+    @Test("the timeout for a large message doubles on each attempt if the socket shows no progress")
+    func theTimeoutDoublesIfProgressIsHidden() throws {
         let rig = try SpliceRig()
         for seconds: Int64 in [60, 120, 240] {
             rig.fromLocal(self.message("out/a", 1, size: 100_000))
@@ -66,7 +71,8 @@ import Testing
         }
     }
 
-    @Test func aValueAtQoS0OvertakesAllButALittleOfTheBacklog() throws {
+    @Test("on a slow link, a QoS 0 message overtakes all of the backlog that is not yet written")
+    func aValueAtQoS0OvertakesAllButALittleOfTheBacklog() throws {
         let rig = try SpliceRig()
         rig.completesWrites = false
         for id: UInt16 in 1...1_000 { rig.fromLocal(self.message("out/a", id, size: 2_000)) }

@@ -10,6 +10,7 @@ struct DataMediumTests {
         """
 
     @Test(
+        "the mount table shows whether the data directory is in memory or on Btrfs",
         arguments: [
             (Self.disk, nil), (Self.overlay, .memory),
             ("20 1 0:21 / / rw - overlay overlay rw,lowerdir=/lower,upperdir=/upper/data,workdir=/upper/work", .memory),

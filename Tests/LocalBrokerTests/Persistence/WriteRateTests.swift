@@ -4,7 +4,8 @@ import Testing
 @testable import LocalBroker
 
 struct WriteRateTests {
-    @Test func itFollowsTheLastDay() {
+    @Test("the daily write rate reflects only the last 24 hours")
+    func itFollowsTheLastDay() {
         var rate = WriteRate()
         let daily = (0...72).map { (hour: Int64) in
             rate.bytesPerDay(total: 500 + UInt64(min(hour, 48)) * 36_000, now: .uptimeNanoseconds(0) + .hours(hour))

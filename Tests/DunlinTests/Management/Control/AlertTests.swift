@@ -42,7 +42,8 @@ struct AlertTests {
 
     private static func at(_ seconds: Int64) -> NIODeadline { .uptimeNanoseconds(0) + .seconds(seconds) }
 
-    @Test func resources() {
+    @Test("a resource shortage or a node that cannot serve raises an alert of the matching severity")
+    func resources() {
         #expect(Self.kinds { _ in } == [])
         #expect(Self.kinds { $0.isMemoryShort = true } == ["memory_pressure warning"])
         #expect(Self.kinds { $0.shortage = .memory } == ["memory_pressure critical"])
@@ -52,13 +53,15 @@ struct AlertTests {
         #expect(Self.kinds { $0.status.node.isRejected = true } == ["member_rejected critical"])
     }
 
-    @Test func certificates() {
+    @Test("a certificate raises a warning 14 days before it expires and a critical alert once expired")
+    func certificates() {
         #expect(Self.kinds { $0.linkCertificateExpiry = 1_210_600 } == [])
         #expect(Self.kinds { $0.linkCertificateExpiry = 1_210_599 } == ["certificate_expiring warning"])
         #expect(Self.kinds { $0.status.node.certificateExpiry = ["tls": 1000] } == ["certificate_expiring critical"])
     }
 
-    @Test func links() {
+    @Test("a link that is down, behind or congested raises an alert, but a new link does not")
+    func links() {
         #expect(Self.link { _ in } == [])
         #expect(Self.link { $0.state = .connecting(reason: nil) }.map(\.kind) == ["link_down"])
         #expect(Self.link { $0.isInSync = false }.map(\.kind) == ["link_behind"])
@@ -71,7 +74,8 @@ struct AlertTests {
         #expect(new == [])
     }
 
-    @Test func eachProblemAppearsOnce() {
+    @Test("a problem reported by several nodes appears once in the merged alerts")
+    func eachProblemAppearsOnce() {
         var reported: [Alert] = [.dead("n3"), .dead("n3"), .unresponsive("n2")]
         reported += Self.link(from: "n2", to: "n1") { $0.wallLead = -70_000 }
         reported += Self.link { $0.wallLead = 70_000 }
@@ -91,7 +95,8 @@ struct AlertTests {
         #expect(response.items.map(\.node) == ["n3", "n4", "n2", "n1"])
     }
 
-    @Test func longLivedCertificatesGetMoreNotice() {
+    @Test("a certificate with a longer lifetime raises its expiry alert earlier")
+    func longLivedCertificatesGetMoreNotice() {
         let day = 86_400
         for (lifetime, notice) in [(30, 14), (90, 15), (360, 60), (3_650, 90)] {
             let use = CertificateUse(.bridge("hq"), .ca, validity: 0...lifetime * day)
@@ -100,7 +105,8 @@ struct AlertTests {
         }
     }
 
-    @Test func lossesAreBoundedAndLastUntilDismissed() {
+    @Test("alerts for dropped messages are limited in number and remain until they are dismissed")
+    func lossesAreBoundedAndLastUntilDismissed() {
         var losses = LossRecords()
         for client in 0..<100 { losses.add(.init(clientID: "c\(client)", reason: .queueFull, count: 1), at: "first") }
         losses.add(.init(clientID: "c3", reason: .tooLarge, count: 2), at: "later")
@@ -113,7 +119,8 @@ struct AlertTests {
         #expect(losses.alerts(of: "n1").map(\.identity) == ["bridge_dropped n1 hq"])
     }
 
-    @Test func anAdoptionThatKeepsRestartingIsStalled() {
+    @Test("an adoption that keeps restarting without progress is reported as stalled")
+    func anAdoptionThatKeepsRestartingIsStalled() {
         var watch = AdoptionWatch()
         let steps: [(seconds: Int64, sessions: Int, bytes: Int)] = [
             (0, 5, 0), (70, 5, 900), (129, 5, 100), (130, 5, 900), (140, 4, 0),

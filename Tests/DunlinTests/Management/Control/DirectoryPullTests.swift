@@ -49,7 +49,8 @@ private struct PullReplica {
 }
 
 @Suite struct DirectoryPullTests {
-    @Test func anIdleExchangeAndASingleChangeEachTakeOneRequest() throws {
+    @Test("a pull with no change or a single change takes one request")
+    func anIdleExchangeAndASingleChangeEachTakeOneRequest() throws {
         var (source, target) = (PullReplica(1), PullReplica(2))
         for number in 0..<50 { try source.set("r\(number)") }
         try target.pull(from: &source)
@@ -60,7 +61,8 @@ private struct PullReplica {
         #expect(target.directory.digest == source.directory.digest)
     }
 
-    @Test func changesDuringAPagedPullAreIncluded() throws {
+    @Test("changes made during a paged pull are included in it")
+    func changesDuringAPagedPullAreIncluded() throws {
         var (source, target) = (PullReplica(1), PullReplica(2))
         for number in 0..<50 { try source.set("r\(number)") }
         let result = try target.pull(from: &source) { source, count in
@@ -70,7 +72,8 @@ private struct PullReplica {
         #expect(target.directory.digest == source.directory.digest)
     }
 
-    @Test func aPositionFromAnotherProcessIsIgnored() throws {
+    @Test("a journal position from another process is ignored")
+    func aPositionFromAnotherProcessIsIgnored() throws {
         var (source, restored, target) = (PullReplica(1), PullReplica(2), PullReplica(3))
         try source.set("a")
         try restored.set("b")
@@ -79,7 +82,7 @@ private struct PullReplica {
         #expect(target.directory.roleCount == 2)
     }
 
-    @Test(arguments: 1...5 as ClosedRange<UInt64>)
+    @Test("pulls converge despite journal overflow and oversized records", arguments: 1...5 as ClosedRange<UInt64>)
     func pullsConvergeDespiteJournalOverflowAndOversizedRecords(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         var (left, right) = (PullReplica(seed + 100), PullReplica(seed + 200))
@@ -97,7 +100,8 @@ private struct PullReplica {
         }
     }
 
-    @Test func invalidResponsesAreRejected() {
+    @Test("a response with invalid digests or records is rejected")
+    func invalidResponsesAreRejected() {
         let position = DirectorySyncRequest.Position(process: 1, sequence: 1)
         let responses: [DirectorySyncRequest.Response] = [
             .digests(digests: [1], position: position), .changes(records: ["AAAA"], position: position, hasMore: false),
@@ -108,7 +112,8 @@ private struct PullReplica {
         }
     }
 
-    @Test func aFullResponseFitsOnALinkDespiteSlashes() throws {
+    @Test("a full response fits on a link even if its base64 contains many slashes")
+    func aFullResponseFitsOnALinkDespiteSlashes() throws {
         var source = PullReplica(1)
         let start = source.journal.position
         // In base64, every fourth digit of these bytes is a slash.
@@ -122,7 +127,8 @@ private struct PullReplica {
         }
     }
 
-    @Test func pendingCombinesTheMemberListsOfAllNodes() {
+    @Test("the list of pending nodes combines the member lists of all nodes")
+    func pendingCombinesTheMemberListsOfAllNodes() {
         let local = DirectoryMembers(
             reachable: ["peer", "returned"],
             unreachable: ["dead"],

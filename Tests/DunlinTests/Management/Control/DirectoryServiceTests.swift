@@ -115,7 +115,8 @@ extension DirectoryService {
 }
 
 @Suite struct DirectoryServiceTests {
-    @Test func confirmedChangesAreStoredAndEnforcedEverywhere() async {
+    @Test("a confirmed change is stored and enforced on every node")
+    func confirmedChangesAreStoredAndEnforcedEverywhere() async {
         await ServiceNetwork.run { network in
             let names = ["a", "b", "c"]
             let services = names.map { network.add($0) }
@@ -136,7 +137,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func membersThatCannotConfirmArePendingAndReported() async {
+    @Test("members that cannot confirm a change are pending, and the live ones are reported as differing")
+    func membersThatCannotConfirmArePendingAndReported() async {
         await ServiceNetwork.run { network in
             let service = network.add("a")
             network.add("full")
@@ -148,14 +150,16 @@ extension DirectoryService {
         }
     }
 
-    @Test func anUnusedDirectoryCausesNoFindings() async {
+    @Test("a node that does not use the directory reports no differences")
+    func anUnusedDirectoryCausesNoFindings() async {
         await ServiceNetwork.run { network in
             network.update { $0.old = ["old"] }
             #expect(await network.add("a", users: false, storage: false).differences().isEmpty)
         }
     }
 
-    @Test func aFrozenPeerDoesNotDelayTheOthers() async {
+    @Test("a frozen peer does not delay a change on the other nodes")
+    func aFrozenPeerDoesNotDelayTheOthers() async {
         await ServiceNetwork.run { network in
             let services = ["a", "b", "c"].map { network.add($0) }
             network.update { $0.frozen = ["b"] }
@@ -167,7 +171,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func aFailedWriteIsEnforcedAndRetried() async {
+    @Test("a change that cannot be stored is enforced anyway, and the write is retried")
+    func aFailedWriteIsEnforcedAndRetried() async {
         await ServiceNetwork.run { network in
             network.update { $0.fullDisks = ["a"] }
             #expect(await network.add("a", ticks: true).addUser("u").pending == ["a"])
@@ -177,7 +182,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func laterNodesCatchUpAtTheirStartOrPeriodically() async {
+    @Test("a node that joins later catches up at startup or by a periodic pull")
+    func laterNodesCatchUpAtTheirStartOrPeriodically() async {
         await ServiceNetwork.run { network in
             await network.add("a").addUser("u")
             let joiner = network.add("b")
@@ -190,7 +196,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func theStartRetriesUntilOnePullSucceeds() async {
+    @Test("a starting node retries until one pull succeeds")
+    func theStartRetriesUntilOnePullSucceeds() async {
         await ServiceNetwork.run { network in
             await network.add("a").addUser("u")
             network.update { $0.timeoutsLeft = 3 }
@@ -200,7 +207,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func theStartDoesNotWaitForAPeerThatDiesDuringThePull() async {
+    @Test("a starting node stops waiting for a peer that dies during the pull")
+    func theStartDoesNotWaitForAPeerThatDiesDuringThePull() async {
         await ServiceNetwork.run { network in
             network.add("a")
             network.update { $0.frozen = ["a"] }
@@ -212,7 +220,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func aNodeWithoutADirectoryStartsDespiteAFrozenPeer() async {
+    @Test("a node without a directory starts even if a peer is frozen")
+    func aNodeWithoutADirectoryStartsDespiteAFrozenPeer() async {
         await ServiceNetwork.run { network in
             network.add("a", users: false)
             network.update { $0.frozen = ["a"] }
@@ -220,7 +229,8 @@ extension DirectoryService {
         }
     }
 
-    @Test func dryRunsAndRefusalsChangeNothing() async {
+    @Test("a dry run or a refused request changes nothing")
+    func dryRunsAndRefusalsChangeNothing() async {
         await ServiceNetwork.run { network in
             let service = network.add("a")
             #expect(await service.addUser("u", isDryRun: true).changed == 1)

@@ -12,7 +12,8 @@ struct HealthTests {
         Alert(kind, .warning, node: "n2", subject: subject, "Trouble.", advice: "Act.")
     }
 
-    @Test func aBriefConditionRaisesNoAlert() {
+    @Test("a condition that lasts less than ten seconds raises no alert")
+    func aBriefConditionRaisesNoAlert() {
         var tracker = AlertTracker(starts: [:], now: Self.at(0))
         let began = [(0, true), (9, true), (10, false), (11, true), (21, true)].flatMap { seconds, isSeen in
             tracker.onSurvey(isSeen ? [Self.alert(.noReplica)] : [], date: "\(seconds)", now: Self.at(seconds)).began
@@ -20,7 +21,7 @@ struct HealthTests {
         #expect(began.map(\.since) == ["11"])
     }
 
-    @Test(arguments: [10, 100, 1_000])
+    @Test("a flapping alert becomes a lasting one and ends after the flapping stops", arguments: [10, 100, 1_000])
     func aFlappingAlertBecomesALastingOne(period: Int) {
         var tracker = AlertTracker(starts: [:], now: Self.at(0))
         var began = 0
@@ -32,14 +33,18 @@ struct HealthTests {
         #expect(tracker.onSurvey([], date: "", now: Self.at(23_600)).ended.count == 1)
     }
 
-    @Test func aStartSurvivesARestart() {
+    @Test("an alert keeps its start time across a restart")
+    func aStartSurvivesARestart() {
         var first = AlertTracker(starts: [:], now: Self.at(0))
         _ = first.onSurvey([.dead("n2")], date: "Friday", now: Self.at(0))
         var second = AlertTracker(starts: first.starts, now: Self.at(0))
         #expect(second.onSurvey([.dead("n2")], date: "Monday", now: Self.at(5)).began.map(\.since) == ["Friday"])
     }
 
-    @Test(arguments: [(false, 24), (true, 317)])
+    @Test(
+        "health is sent hourly if it is unchanged, and at a limited rate if it keeps changing",
+        arguments: [(false, 24), (true, 317)]
+    )
     func messagesInADay(isChanging: Bool, expected: Int) {
         var schedule = HealthSchedule()
         let sent = stride(from: 0, to: 86_400, by: 10).count {
@@ -48,7 +53,8 @@ struct HealthTests {
         #expect(sent == expected)
     }
 
-    @Test func manyAlertsOfOneKindHideNoOther() throws {
+    @Test("many alerts of one kind do not displace an alert of another kind")
+    func manyAlertsOfOneKindHideNoOther() throws {
         let alerts = (0..<30).map { Self.alert(.queueFilling, subject: "c\($0)") } + [Self.alert(.clockSkew)]
         let health = ClusterHealth(node: "n1", time: "", members: [], alerts: alerts)
         #expect(health.alerts.last?.kind == "clock_skew" && health.omitted == 11)
@@ -59,7 +65,8 @@ struct HealthTests {
         )
     }
 
-    @Test func anApplicationFollowsTheHealth() async throws {
+    @Test("an application receives a health report when an alert begins and when it is dismissed")
+    func anApplicationFollowsTheHealth() async throws {
         let node = try await ClusterNode.start(.test("n1"))
         var reports = await node.health().makeAsyncIterator()
         #expect(await reports.next()?.members.map(\.name) == ["n1"])

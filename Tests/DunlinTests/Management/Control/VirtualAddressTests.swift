@@ -36,7 +36,8 @@ struct AddressUpdateTests {
         partner.endpoints(now: self.start + .seconds(seconds)).map { Int($0.port) }.sorted()
     }
 
-    @Test func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
+    @Test("a partner receives all connections in pages and afterwards only changes")
+    func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         for number in 1...1200 { feed.update(UInt64(number), to: client(UInt64(number)).endpoint) }
         #expect(feed.takePages().isEmpty)
@@ -50,7 +51,10 @@ struct AddressUpdateTests {
         #expect(partner.isHeld(by: "gw1") == true)
     }
 
-    @Test(arguments: [false, true])
+    @Test(
+        "a partner remembers a closed connection for 30 seconds, even if the update was lost",
+        arguments: [false, true]
+    )
     func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         feed.restart(for: "gw2")
@@ -68,12 +72,16 @@ struct AddressUpdateTests {
 }
 
 struct VirtualAddressTests {
-    @Test(arguments: ["10.0.0", "10.0.0.256", "10.0.0.01", "10.0.0.+1", "10.0.0.1/24", "10.0.0.1.", "::1", ""])
+    @Test(
+        "text that is not a plain IPv4 address is refused",
+        arguments: ["10.0.0", "10.0.0.256", "10.0.0.01", "10.0.0.+1", "10.0.0.1/24", "10.0.0.1.", "::1", ""]
+    )
     func invalidAddressesAreRefused(text: String) {
         #expect(IPv4Address(text) == nil)
     }
 
     @Test(
+        "an alert is raised if the address has no holder or two holders, or keepalived is not running",
         arguments: [
             ("a", ["b"], [], true, []), ("a", [], [], true, ["address_unavailable"]), ("a", [], ["b"], true, []),
             ("a", ["a", "b"], [], true, ["address_conflict"]), ("c", ["b", "c"], [], true, []),
@@ -91,7 +99,8 @@ struct VirtualAddressTests {
         #expect(section.alerts(of: node, partners: ["b"]).map(\.kind) == kinds)
     }
 
-    @Test func aReportMatchesClientsByIDAndThenByAddress() {
+    @Test("a switchover report matches clients by identifier and then by address")
+    func aReportMatchesClientsByIDAndThenByAddress() {
         let before = [
             client(1, id: "fixed", subscriptions: 1), client(2, id: "old-publisher"),
             client(3, id: "old-subscriber", subscriptions: 2), client(4, id: "gone", host: "10.0.0.8"),

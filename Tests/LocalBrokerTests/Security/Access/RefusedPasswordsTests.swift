@@ -3,7 +3,8 @@ import Testing
 @testable import LocalBroker
 
 struct RefusedPasswordsTests {
-    @Test func anEntryCoversOneUserPasswordSourceAndHash() {
+    @Test("a cached refusal applies to one user, password, source and hash, and old entries are evicted")
+    func anEntryCoversOneUserPasswordSourceAndHash() {
         let refused = RefusedPasswords(capacity: 2)
         let cases: [(String, String, String?)] = [
             ("ann", "x", nil), ("bob", "x", nil), ("an", "nx", nil), ("ann", "x", "file"),

@@ -10,7 +10,8 @@ import Testing
         )
     }
 
-    @Test func aRefusedChangeHasNoEffect() throws {
+    @Test("an invalid or conflicting change is refused and leaves the records unchanged")
+    func aRefusedChangeHasNoEffect() throws {
         let cases: [(DirectoryChange, DirectoryRefusal.Kind)] = [
             (.addUser(name: "u", user: .init()), .conflict),
             (.deleteRole(name: "r"), .conflict),
@@ -38,7 +39,8 @@ import Testing
         #expect(replica.records == before)
     }
 
-    @Test func anUpdateChangesOnlyTheGivenFields() throws {
+    @Test("an update changes only the given fields")
+    func anUpdateChangesOnlyTheGivenFields() throws {
         var replica = try Self.sample()
         #expect(!replica.mayLogIn("u", clientID: "d"))
         try replica.apply(.updateUser(name: "u", update: .init(clientID: .clear)))
@@ -48,7 +50,8 @@ import Testing
         #expect(replica.readable(by: "u", ["a/u", "a/u/x", "a/v"]) == ["a/u"])
     }
 
-    @Test func everyDeletionRaisesTheStampEvenIfTheClockGoesBack() throws {
+    @Test("every deletion raises the deletion stamp, even if the clock goes back")
+    func everyDeletionRaisesTheStampEvenIfTheClockGoesBack() throws {
         var replica = try Self.sample()
         for expected: Int64 in [1_000_000, 1_000_001] {
             try replica.apply(.deleteUser(name: "u"))
@@ -60,7 +63,8 @@ import Testing
         try replica.apply(.deleteRole(name: "r"))
     }
 
-    @Test func namesStayText() throws {
+    @Test("user names with wildcards, escapes or equivalent Unicode forms stay literal and distinct")
+    func namesStayText() throws {
         var replica = try Self.sample()
         let names = ["\u{e9}", "e\u{301}", "%C3%A9", "#", "+", "u/x", "%c", "a\n\"<b>"]
         for name in names {
@@ -72,7 +76,8 @@ import Testing
         #expect(DirectoryKey.ban(.client, "a/\n%").settingName == "directory/client-ban/a/%0A%25")
     }
 
-    @Test func descriptionsOmitHashes() throws {
+    @Test("descriptions of the directory and its changes omit password hashes")
+    func descriptionsOmitHashes() throws {
         let replica = try Self.sample()
         let hash = CoreReplica.hash(1)
         let values: [Any] = [
@@ -82,7 +87,8 @@ import Testing
         #expect(!String(reflecting: values).contains("$"))
     }
 
-    @Test func limitsExemptRevocationsMergesAndHistory() throws {
+    @Test("size limits do not apply to revocations, merges or the history of a record")
+    func limitsExemptRevocationsMergesAndHistory() throws {
         var replica = try CoreReplica(seed: 2)
         replica.directory = Directory(limits: DirectoryLimits(recordsMax: 1, recordBytesMax: 20))
         for _ in 0..<5 { try replica.apply(.setRole(name: "s", role: .init())) }
@@ -101,7 +107,8 @@ import Testing
         try replica.apply(.addUser(name: "w", user: .init()))
     }
 
-    @Test func anImportSkipsHeldNamesAndNeverGrantsADifferentRole() throws {
+    @Test("an import skips existing and deleted names and refuses a role that is defined differently")
+    func anImportSkipsHeldNamesAndNeverGrantsADifferentRole() throws {
         var replica = try Self.sample()
         try replica.apply(.deleteUser(name: "u"))
         var batch = DirectoryImport(
@@ -114,7 +121,8 @@ import Testing
         #expect(try replica.apply(.importBatch(batch)).isEmpty)
     }
 
-    @Test func aBanExpires() throws {
+    @Test("a timed ban is enforced and listed until it expires")
+    func aBanExpires() throws {
         var replica = try CoreReplica(
             .addBan(kind: .client, value: "c", seconds: 2, reason: nil),
             .updateBan(kind: .client, value: "c", seconds: nil, reason: "noisy")
@@ -128,7 +136,8 @@ import Testing
         #expect(replica.directory.bans(limit: 9, now: replica.now).items.isEmpty)
     }
 
-    @Test func anAddressBanCoversItsRangeInItsOwnFamily() throws {
+    @Test("an address ban covers its range only in its own address family")
+    func anAddressBanCoversItsRangeInItsOwnFamily() throws {
         var replica = try CoreReplica(
             .addBan(kind: .address, value: "127.1.2.3/23", seconds: nil, reason: nil),
             .addBan(kind: .address, value: "::/0", seconds: nil, reason: nil)
@@ -143,7 +152,8 @@ import Testing
         #expect(!replica.isBanned(address: [127, 1, 3, 255]))
     }
 
-    @Test func addressesHaveOneSpelling() {
+    @Test("address ranges have one canonical form, and invalid ones are refused")
+    func addressesHaveOneSpelling() {
         let spellings = [
             "192.0.2.1/32": "192.0.2.1", "192.0.2.255/25": "192.0.2.128/25", "::FFFF:c000:201": "192.0.2.1",
             "2001:0DB8:0:0:1:0:0:1": "2001:db8::1:0:0:1", "1:2:3:4:5:6:7::": "1:2:3:4:5:6:7:0", "::": "::",
@@ -161,7 +171,8 @@ import Testing
         for text in invalid { #expect(AddressRange(text) == nil, "\(text)") }
     }
 
-    @Test(arguments: [1, 7, 30, Int.max]) func listsAreSortedAndPaged(limit: Int) throws {
+    @Test("users and bans are listed completely and in order for any page size", arguments: [1, 7, 30, Int.max])
+    func listsAreSortedAndPaged(limit: Int) throws {
         var replica = try CoreReplica()
         for number in 0..<40 {
             try replica.apply(.addUser(name: "\(number)", user: .init()))
@@ -179,7 +190,8 @@ import Testing
         #expect(bans.flatMap(\.items).map(\.value) == (10..<50).map { "\($0)" })
     }
 
-    @Test func thePasswordEffortFollowsTheCurrentHashes() throws {
+    @Test("the password effort follows the hashes of the current users")
+    func thePasswordEffortFollowsTheCurrentHashes() throws {
         var replica = try Self.sample()
         try replica.apply(.addUser(name: "v", user: .init(passwordHash: CoreReplica.hash(1, iterations: 9000))))
         #expect(replica.directory.passwordEffort == PasswordEffort(sha256Rounds: 9000))

@@ -17,7 +17,8 @@ import Testing
         return [user, role, ban].map { Array($0.joined()) }
     }
 
-    @Test func theFormatBucketsAndDigestsAreStable() throws {
+    @Test("the encoding, buckets and digest of records match fixed values")
+    func theFormatBucketsAndDigestsAreStable() throws {
         let user = DirectoryUser(passwordHash: "h", roles: ["r"], clientID: "c", isDisabled: true)
         let users: [VersionSet.Version] = [
             .init(id: 1, content: .deleted(deny: [])), .init(id: 2, content: .user(user)),
@@ -36,7 +37,8 @@ import Testing
         #expect(directory.digest == 0x4287_ed7b_05c4_9c0a)
     }
 
-    @Test func aCorruptRecordIsRejectedOrCanonical() throws {
+    @Test("a corrupt record is either rejected or encodes back to the same bytes")
+    func aCorruptRecordIsRejectedOrCanonical() throws {
         for bytes in Self.golden {
             #expect(throws: DirectoryFormatError.self) { try DirectoryRecord(bytes: bytes + [0]) }
             var directory = Directory()
@@ -58,7 +60,8 @@ import Testing
         [], [0], [1], [3], [0x80, 0], [255, 255, 255, 255, 255, 255, 255, 255, 127],
     ]
 
-    @Test func aCorruptPageYieldsAnErrorOrRecords() throws {
+    @Test("a corrupt page causes an error or yields no more records than it held")
+    func aCorruptPageYieldsAnErrorOrRecords() throws {
         var directory = Directory()
         directory.merge(try Self.golden.map { try DirectoryRecord(bytes: $0) })
         #expect(throws: DirectoryFormatError.self) { try directory.page(buckets: [0], after: "?") }
@@ -75,7 +78,8 @@ import Testing
         }
     }
 
-    @Test(arguments: [1, 33, 700_000]) func recordsOfAnySizeReplicateWhileTheyChange(bytesMax: Int) throws {
+    @Test("records replicate with any page size, even if they change between pages", arguments: [1, 33, 700_000])
+    func recordsOfAnySizeReplicateWhileTheyChange(bytesMax: Int) throws {
         var source = try CoreReplica()
         for number in 0..<20 { try source.apply(.addUser(name: "\(number)", user: .init())) }
         var target = Directory()

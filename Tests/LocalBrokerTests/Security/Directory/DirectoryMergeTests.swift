@@ -57,7 +57,8 @@ import Testing
         return states
     }
 
-    @Test func mergingIsCommutativeAssociativeAndIdempotent() throws {
+    @Test("merging is commutative, associative and idempotent")
+    func mergingIsCommutativeAssociativeAndIdempotent() throws {
         for seed in Self.seeds {
             var random = SplitMix64(seed: seed)
             let states = try Self.history(&random).shuffled(using: &random)
@@ -68,7 +69,8 @@ import Testing
         }
     }
 
-    @Test func replicasConvergeAndNoEarlierStateUndoesAChange() throws {
+    @Test("replicas converge in any merge order, and an earlier state never undoes a change")
+    func replicasConvergeAndNoEarlierStateUndoesAChange() throws {
         for seed in Self.seeds {
             var random = SplitMix64(seed: seed)
             let records = try Self.history(&random).flatMap(\.records)
@@ -88,7 +90,8 @@ import Testing
         }
     }
 
-    @Test func aRevocationOutweighsEveryConcurrentHistory() throws {
+    @Test("a revocation stays in effect after a merge with any concurrent changes")
+    func aRevocationOutweighsEveryConcurrentHistory() throws {
         for seed in Self.seeds {
             var random = SplitMix64(seed: seed)
             let states = try Self.history(&random)
@@ -109,7 +112,8 @@ import Testing
         }
     }
 
-    @Test func conflictingRolesAllowExactlyWhatBothAllow() throws {
+    @Test("conflicting versions of a role allow exactly the topics that both allow")
+    func conflictingRolesAllowExactlyWhatBothAllow() throws {
         var random = SplitMix64(seed: 7)
         for _ in 0..<Self.seeds.count * 5 {
             var replica = try Self.sample()
@@ -124,7 +128,8 @@ import Testing
         }
     }
 
-    @Test func anEditAppliesToEveryVersionUntilTheyAgree() throws {
+    @Test("an edit applies to every conflicting version, and the conflict ends when they agree")
+    func anEditAppliesToEveryVersionUntilTheyAgree() throws {
         var replica = try Self.sample()
         try replica.concurrently(.setPassword(name: "u", hash: CoreReplica.hash(1)), .grant(name: "u", role: "s"))
         #expect(replica.readable(by: "u", ["a", "b", "$s"]) == ["a"])
@@ -137,7 +142,8 @@ import Testing
         #expect(replica.directory.conflicts(now: 0).isEmpty)
     }
 
-    @Test func removingAPasswordOutweighsChangingIt() throws {
+    @Test("removing a password takes precedence over a concurrent change of it")
+    func removingAPasswordOutweighsChangingIt() throws {
         var replica = try Self.sample()
         try replica.concurrently(
             .setPassword(name: "u", hash: CoreReplica.hash(1)),
@@ -146,7 +152,8 @@ import Testing
         #expect(replica.directory.account(named: "u")?.passwordHashes == [])
     }
 
-    @Test func aDeletedRoleStillDeniesAndAnUnknownOneAllowsNothing() throws {
+    @Test("a deleted role's deny rules still apply, and a user with an unknown role can read nothing")
+    func aDeletedRoleStillDeniesAndAnUnknownOneAllowsNothing() throws {
         var replica = try Self.sample()
         try replica.concurrently(.deleteRole(name: "s"), .grant(name: "u", role: "s"))
         #expect(replica.readable(by: "u", ["a", "b", "$s"]) == ["a"])
@@ -157,7 +164,8 @@ import Testing
         #expect(replica.readable(by: "u", ["b"]) == ["b"])
     }
 
-    @Test func clonesThatDrawTheSameIdentifierConverge() throws {
+    @Test("cloned replicas that generate the same version identifier still converge")
+    func clonesThatDrawTheSameIdentifierConverge() throws {
         var (one, other) = (try Self.sample(), try Self.sample())
         try one.apply(.deleteUser(name: "u"))
         try other.apply(.grant(name: "u", role: "s"))

@@ -3,7 +3,8 @@ import Testing
 @testable import LocalBroker
 
 struct OlderJobTurnsTests {
-    @Test func aTurnBeginsOnlyWhenTheMemberHasTakenWhatWasWaiting() {
+    @Test("a turn begins only when the member has been sent the jobs that were waiting")
+    func aTurnBeginsOnlyWhenTheMemberHasTakenWhatWasWaiting() {
         var turns = OlderJobTurns(sent: 100, waiting: 10)
         turns.review(sent: 109, room: 1000)
         #expect(!turns.isOpen)
@@ -11,7 +12,10 @@ struct OlderJobTurnsTests {
         #expect(turns.isOpen)
     }
 
-    @Test(arguments: [(20, 1000, 20), (20, 3, 3), (5000, 9000, 512)])
+    @Test(
+        "a turn admits as many jobs as the member was sent, up to its room and at most 512",
+        arguments: [(20, 1000, 20), (20, 3, 3), (5000, 9000, 512)]
+    )
     func aTurnAdmitsAsManyJobsAsTheMemberHasTaken(taken: UInt64, room: Int, expected: Int) {
         var turns = OlderJobTurns(sent: 0, waiting: 1)
         turns.review(sent: taken, room: room)
@@ -21,7 +25,8 @@ struct OlderJobTurnsTests {
         #expect(!turns.isOpen)
     }
 
-    @Test func aNewConnectionCountsFromZero() {
+    @Test("counting restarts from zero when the member reconnects")
+    func aNewConnectionCountsFromZero() {
         var turns = OlderJobTurns(sent: 1000, waiting: 2)
         turns.review(sent: 0, room: 10)
         turns.review(sent: 2, room: 10)
