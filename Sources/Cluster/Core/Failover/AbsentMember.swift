@@ -1,6 +1,6 @@
 /// A member that has failed or left, and may return with copies of sessions.
 package struct AbsentMember: Hashable, Sendable {
-    /// The most that a control message lists.
+    /// The maximum number of absent members in one control message.
     static let countMax: Int = 1_000
     /// The age of a departure that preceded the reporting process. It is too old to count as an absence.
     package static let unknownAge: UInt32 = UInt32.max

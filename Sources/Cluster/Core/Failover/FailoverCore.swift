@@ -8,7 +8,7 @@ package struct FailoverCore: Sendable {
     /// What to do about a newly announced promoted replica.
     package enum Admission: Sendable {
         case accept
-        /// It supersedes this other promoted replica of the same primary.
+        /// The new promoted replica supersedes the given one, which belongs to the same primary.
         case replace(KnownPromotion)
         /// Another promoted replica is preferred, and this one is used only if that one fails.
         case standBy
@@ -29,11 +29,12 @@ package struct FailoverCore: Sendable {
     package var outdatedPromotedReplicas: [String: Set<NodeID>] = [:]
     /// The last completed failover of each node, by name.
     package var failoverRecords: [String: LinkHello.FailoverRecord] = [:]
-    /// Only for the members whose boot epochs do not show the order of their processes.
+    /// The order of a member's processes, by name. It is recorded only if their boot epochs do not show it.
     package var processOrders: [String: ProcessOrder] = [:]
-    /// The node that completed each of those failovers, if this node witnessed it.
+    /// The node that completed each failover in `failoverRecords`, if this node observed the completion.
     package private(set) var adopters: [String: String] = [:]
-    /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
+    /// The replicas that this node is about to promote. In a promoted replica, this instead lists every replica that
+    /// its host knows to be promoted.
     package var promoting: [NodeID: LinkHello.FailoverRecord] = [:]
     /// The primaries whose replicas each reachable member would promote, by member.
     package var heldReplicas: [String: [NodeID]] = [:]
@@ -74,7 +75,7 @@ package struct FailoverCore: Sendable {
 
     /// Records a completed failover.
     ///
-    /// - Returns: whether none was known for this process.
+    /// - Returns: whether this is the first record of a failover of this process.
     @discardableResult
     package mutating func note(
         _ failoverRecord: LinkHello.FailoverRecord,
@@ -106,13 +107,13 @@ package struct FailoverCore: Sendable {
             >= self.rank(primary.name, primary.epoch, batch)
     }
 
-    /// Whether the member has had another data directory since this process.
+    /// Whether the member has switched to another data directory since `process` ran.
     package func isSuperseded(_ process: NodeID) -> Bool {
         self.processOrders[process.name]?.isSuperseded(process.epoch) == true
     }
 
-    /// Whether the last failover of a member was that of a data directory which it no longer uses, and whose last known
-    /// process is this one.
+    /// Whether a member's last failover recovered a data directory that the member no longer uses, and `process` is the
+    /// last process known to have used that directory.
     package func hasAdoptedDirectory(of process: NodeID) -> Bool {
         if self.failoverRecords.contains(where: { NodeID(name: $0, epoch: $1.epoch).namesReplica(of: process) }) {
             return true
@@ -156,7 +157,7 @@ package struct FailoverCore: Sendable {
 
     /// Whether this node knows the subscriptions of every session that a reachable member has in a replica.
     ///
-    /// - Parameter hasTable: whether it has the subscription table of a node or promoted replica.
+    /// - Parameter hasTable: whether this node has the subscription table of the named node or promoted replica.
     package func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
         self.heldReplicas.values.joined().allSatisfy { primary in
             if let known = self.promotedReplicas[primary], !known.isOver, hasTable(known.notice.node.name) {
@@ -182,9 +183,10 @@ package struct FailoverCore: Sendable {
         self.absences[name] = (until: now + Self.absenceMax, hasLeft: true, isPresumed: false)
     }
 
-    /// Adds absences that this process has not witnessed. Those that it already knows are unchanged.
+    /// Adds absences that this process has not observed itself. Absences that it already knows are unchanged.
     ///
-    /// - Parameter isPresumed: their ages are unknown, so they are not passed on, and a peer's report replaces them.
+    /// - Parameter isPresumed: the ages of the absences are unknown. Such absences are not sent to peers, and a peer's
+    ///   report replaces them.
     package mutating func learn(_ members: [AbsentMember], isPresumed: Bool = false, now: NIODeadline) {
         for member in members {
             if isPresumed, member.hasLeft { self.storedDepartures.insert(member.name) }

@@ -14,7 +14,7 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         /// Its last completed failover.
         package var failoverRecord: LinkHello.FailoverRecord?
         package var order: ProcessOrder?
-        /// Its previous directory, until that is retired.
+        /// The member's previous data directory, until that directory is retired.
         package var replaced: RetiredDirectory?
 
         private enum CodingKeys: String, CodingKey {
@@ -78,7 +78,8 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         if let id: UInt64 = record.directory { self.retire(RetiredDirectory(id: id, epoch: record.epoch)) }
     }
 
-    /// Adds a peer's list. A full list takes no more, so that two nodes cannot displace each other's entries forever.
+    /// Adds a peer's retired directories. Nothing is added once this node's list is full, so that two nodes cannot
+    /// displace each other's entries forever.
     package mutating func learn(_ directories: [RetiredDirectory], isPresent: (String) -> Bool) {
         for directory in directories where !self.retired.contains(directory) && self.retired.count < Self.countMax {
             self.retired.append(directory)
@@ -88,8 +89,8 @@ package struct MemberRecords: Codable, Hashable, Sendable {
 
     /// Records the failovers, and retires the replaced directories whose sessions were recovered.
     ///
-    /// - Parameter isEstablished: whether a member's new directory has been in use for long. Until then, the previous
-    ///   one may merely have failed to mount, and may return with messages that an old replica lacked.
+    /// - Parameter isEstablished: whether a member's new directory has been in use for a long time. Until then, the
+    ///   previous one may merely have failed to mount, and may return with messages that an old replica lacked.
     package mutating func update(from core: FailoverCore, isEstablished: (String) -> Bool) {
         for (name, record) in self.members {
             self.members[name]?.failoverRecord = core.failoverRecords[name]

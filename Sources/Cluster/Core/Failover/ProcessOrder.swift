@@ -1,7 +1,7 @@
 /// Orders the processes that have run under one member name.
 ///
-/// Boot epochs rise within a data directory. A new directory takes its first one from the date, which may be wrong, so
-/// the processes before it are listed explicitly.
+/// Boot epochs increase within a data directory. A new directory derives its first epoch from the wall clock, which may
+/// be wrong, so the processes of earlier directories are listed explicitly.
 package struct ProcessOrder: Codable, Hashable, Sendable {
     private static let supersededMax: Int = 16
 

@@ -15,12 +15,13 @@ package struct PromotionCore: Sendable {
         /// After this long an absence, a primary counts as dead, because other nodes no longer keep a backlog for it.
         package var absenceMax = TimeAmount.minutes(30)
 
-        /// How long provisional adoption postpones session expiry, and at most the wills that have no delay of their
-        /// own.
+        /// How long provisional adoption postpones session expiry. It is also the longest that a will without a delay
+        /// of its own is postponed.
         package var willPostponement: TimeAmount = .minutes(10)
-        /// How long provisional adoption waits for proof of death, which spares wills their postponement.
+        /// How long to wait for proof of death before adopting sessions provisionally. With proof, wills need not be
+        /// postponed.
         package var proofTime: TimeAmount = .milliseconds(250)
-        /// How long it waits for news of a newer replica.
+        /// How long to wait before a promotion if another node may report a newer replica.
         package var doubtTime: TimeAmount = .seconds(2)
 
         package init() {}
@@ -37,7 +38,7 @@ package struct PromotionCore: Sendable {
         case close(NodeID)
     }
 
-    /// A primary that is absent.
+    /// The state of an absent primary.
     private struct OfflineDeadlines: Sendable {
         var since: NIODeadline
         var isDead: Bool
@@ -83,7 +84,7 @@ package struct PromotionCore: Sendable {
     package mutating func onAlive(_ node: NodeID, resumesSessions: Bool) {
         self.members[node.name] = node.epoch
         self.absences[node] = nil
-        // Its earlier processes are dead. Their replicas are not needed if it has kept their data, unless they are
+        // The node's earlier processes are dead. If it has kept their data, their replicas are needed only if they are
         // already promoted.
         for primary in self.absences.keys where primary.name == node.name {
             if resumesSessions, self.promoted[primary] == nil {
@@ -163,7 +164,7 @@ package struct PromotionCore: Sendable {
         absence.isDead && !isDoubtful || now - absence.since >= self.settings.absenceMax
     }
 
-    /// Holds after `decide`.
+    /// Describes the first violated invariant. It is meaningful only after `decide`.
     package var violatedInvariant: String? {
         for (primary, state) in self.promoted where state != .closing && self.absences[primary] == nil {
             return "the replica of \(primary.name) is promoted although its primary is present"

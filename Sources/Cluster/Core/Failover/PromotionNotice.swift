@@ -4,7 +4,7 @@ package struct PromotionNotice: Hashable, Sendable {
     package var primary: NodeID
     /// The promoted replica, which its peers treat as another node.
     package var node: NodeID
-    /// Its link port, at the address of its host.
+    /// The promoted replica's link port, at the address of its host.
     package var port: UInt16
     /// The primary's number for the last batch in the replica.
     package var batch: UInt64
@@ -38,9 +38,9 @@ package struct PromotionNotice: Hashable, Sendable {
 /// A node's record of a promoted replica.
 package struct KnownPromotion {
     package let notice: PromotionNotice
-    /// The member in whose process it runs.
+    /// The member in whose process the promoted replica runs.
     package let host: String
-    /// It has ended.
+    /// Whether the promoted replica has ended.
     package var isOver = false
     /// Another promoted replica of the same primary, which takes over if this one ends without completing the failover.
     package var standby: (notice: PromotionNotice, host: String)?

@@ -5,7 +5,7 @@
 /// compared. A value without I/O or clock.
 package struct PromotionOrder: Sendable {
     private let own: String
-    /// By the name of the primary. Only its last two processes are kept.
+    /// Each primary's list of replica nodes, by its name. Only the lists of its last two processes are kept.
     private var lists: [String: [(primary: NodeID, replicaNodes: [NodeID])]] = [:]
 
     /// - Parameter own: this node's name.
@@ -28,7 +28,7 @@ package struct PromotionOrder: Sendable {
         self.lists = self.lists.filter { isKnown($0.key) }
     }
 
-    /// Whether it is this node's turn.
+    /// Whether it is this node's turn to promote its replica of the primary.
     ///
     /// - Parameter isMember: whether this process of a replica node is alive.
     package func isNext(for primary: NodeID, isMember: (NodeID) -> Bool) -> Bool {

@@ -45,8 +45,9 @@ package struct WillBarrierCore: Sendable {
 
     package init() {}
 
-    /// Whether the response to a claim waits for the wills. It does not if the client has already recovered its session
-    /// and is migrating again: the round waits for that migration, so both would wait until the timeout.
+    /// Whether the response to a claim waits for the wills. It does not wait if the client has already recovered its
+    /// session and is migrating again. The round waits for that migration, so each would block the other until the
+    /// timeout.
     package func delays(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) -> Bool {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }

@@ -53,13 +53,14 @@ package struct CheckReport: Hashable, Sendable {
     package var peers: [Peer]
     /// The node's wall clock.
     package var wallMilliseconds: UInt64 = 0
-    /// The node should have a replica, and none is complete.
+    /// The node should be replicated, but has no complete replica.
     package var lacksReplica: Bool = false
-    /// Its in-sync replicas span fewer zones than they could.
+    /// The node's in-sync replicas span fewer zones than they could.
     package var lacksZones: Bool = false
     /// The configured number of replicas minus the number that are in sync.
     package var missingReplicas: UInt64 = 0
-    /// Messages for unreachable nodes' persistent sessions that exist only in the node's memory.
+    /// The number of messages that exist only in this node's memory and are for persistent sessions on unreachable
+    /// nodes.
     package var unsafeBacklog: UInt64 = 0
 
     package init(
@@ -88,7 +89,7 @@ package struct CheckReport: Hashable, Sendable {
     }
 }
 
-/// The body of its frame, as docs/internals/link-protocol.md describes it.
+/// Encodes and decodes the report as a frame body, in the format that docs/internals/link-protocol.md describes.
 extension CheckReport {
     func encode(into body: inout ByteBuffer) {
         body.writeLinkInteger(self.request)

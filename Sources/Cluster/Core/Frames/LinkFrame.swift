@@ -152,7 +152,7 @@ package enum LinkFrame: Hashable, Sendable {
     case completedJobs([UInt64])
     /// A publisher at the initiator is limited by the time that acknowledgements take.
     case waitingPublisher
-    /// The next messages should be stored without the write delay.
+    /// Asks the acceptor to store the next messages without the write delay.
     case writeRequest
     /// Digests of passwords that clients have logged in with at the initiator. Only on an encrypted link.
     case verifiedPasswords([UInt128])
@@ -166,10 +166,11 @@ package enum LinkFrame: Hashable, Sendable {
     // From the acceptor, on the same connection.
     case helloResponse(LinkHelloResponse)
     case acknowledgement(sequence: UInt64, tableSequence: UInt64)
-    /// The acceptor has the messages up to here, though its replica may not. The initiator still has them too, so
-    /// publishers need not wait.
+    /// The acceptor has the messages up to this sequence number, though its replica may not. The initiator still has
+    /// them too, so publishers need not wait.
     case held(sequence: UInt64)
-    /// The retained messages up to here are in its storage, but the acknowledgement is waiting for its replica.
+    /// The acceptor has stored the retained messages up to this sequence number, but its acknowledgement is waiting for
+    /// its replica.
     case written(sequence: UInt64)
     case snapshotRequest
     case retainedRequest(digests: [UInt64])
@@ -180,7 +181,7 @@ package enum LinkFrame: Hashable, Sendable {
     // Instead of a hello: a request to relay the link to another member, and its response.
     case relay(RelayRequest)
     case relayResponse(RelayResponse)
-    // From either.
+    // From either end.
     case close(LinkCloseReason)
     /// A frame of a later release, to be ignored.
     case skipped(type: UInt8)

@@ -26,7 +26,7 @@ package struct LinkFrameDecoder: Sendable {
         return try Self.decode(type: type, body: body)
     }
 
-    /// The next frame's length, once all of it has arrived.
+    /// The next frame's length, or nil until the whole frame has arrived.
     private func length(endingAt start: inout Int) throws(LinkError) -> Int? {
         let span = self.buffer.readableBytesSpan
         guard let length = try LinkInteger.read(span, at: &start, bytesMax: 5) else { return nil }

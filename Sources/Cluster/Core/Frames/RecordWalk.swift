@@ -4,7 +4,8 @@ import NIOCore
 /// Steps over the records of a batch without decoding them. It reads only each record's length and the flags with its
 /// QoS.
 enum RecordWalk {
-    /// The shortest record: flags and the length of an empty topic. Its own length comes before it.
+    /// The size of the shortest record, which has only its flags and the length of an empty topic. The record's own
+    /// length prefix is not counted.
     static let bytesMin = 3
 
     /// The end and kind of one record.

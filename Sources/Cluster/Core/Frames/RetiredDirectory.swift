@@ -1,7 +1,8 @@
 /// A data directory that was replaced or forgotten, and must not bring its contents back into the cluster.
 package struct RetiredDirectory: Codable, Hashable, Sendable {
     package var id: UInt64
-    /// The last process that used it. If that is still running, it was only partitioned and its data is current.
+    /// The boot epoch of the last process that used the directory. If that process is still running, it was only
+    /// partitioned and its data is current.
     package var epoch: UInt64
 
     package init(id: UInt64, epoch: UInt64) {

@@ -4,23 +4,24 @@
 package struct AbsentPeerState: Hashable, Sendable {
     /// Which other nodes have the messages of the backlog.
     package enum Phase: Hashable, Sendable {
-        /// No other node has them.
+        /// No other node has the messages.
         case collecting
-        /// The peer's promoted replica has them, but may still fail.
+        /// The peer's promoted replica has the messages, but may still fail.
         case inherited
-        /// The peer's sessions were adopted and have them. The backlog only keeps their order in case the peer returns.
+        /// The peer's sessions were adopted and have the messages. The backlog remains only to preserve the message
+        /// order in case the peer returns.
         case redundant
-        /// They were sent to the sessions' new nodes, without a promoted replica taking the peer's place.
+        /// The messages were sent to the sessions' new nodes, without a promoted replica taking the peer's place.
         case redirected
     }
 
     /// What discarding the backlog means for its messages.
     package enum Disposal: Hashable, Sendable {
-        /// A promoted replica or the outbox delivers all of them.
+        /// A promoted replica or the outbox delivers all the messages.
         case storedElsewhere
-        /// Only those for share groups still need a receiver.
+        /// Only the messages for share groups still need a receiver.
         case delivered
-        /// Those for share groups go to other members, and the rest must be counted as lost.
+        /// The messages for share groups go to other members, and the rest must be counted as lost.
         case lost
     }
 

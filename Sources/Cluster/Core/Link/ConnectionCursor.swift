@@ -14,12 +14,13 @@ package struct ConnectionCursor: Sendable {
 
     /// With fewer peers, all entries are relayed at once.
     package static let deferringPeersMin: Int = 5
-    /// One for the source's announcement, one for the receipt, and one in reserve.
+    /// The number of heartbeats for which relaying is deferred: one for the source to announce an entry, one for the
+    /// peer to report that it has the entry, and one in reserve.
     private static let deferredHeartbeats: Int = 3
 
     /// The serial up to which direct entries have been sent.
     package var direct: UInt64
-    /// The same for all entries.
+    /// The serial up to which all entries have been sent, including relayed ones.
     package var relayed: UInt64
     /// The values of `direct` at the last heartbeats, oldest first.
     private var marks: [UInt64] = []

@@ -8,7 +8,7 @@ package import NIOCore
 package struct FlushPolicy: Hashable, Sendable {
     package enum Decision: Hashable, Sendable {
         case now
-        /// At this time, or as soon as there are enough messages.
+        /// Flush at this time, or as soon as there are enough messages.
         case at(NIODeadline)
         /// There is nothing to flush.
         case nothing

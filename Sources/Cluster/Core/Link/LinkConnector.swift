@@ -29,11 +29,11 @@ package struct LinkConnector: Hashable, Sendable {
     package static let backoffMin = TimeAmount.milliseconds(50)
     package static let backoffMax = TimeAmount.milliseconds(500)
 
-    /// A link that lasts this long has worked.
+    /// A link that lasts this long counts as successful.
     private static let briefTime: TimeAmount = .milliseconds(500)
 
     private var failures = 0
-    /// The number of consecutive links that have ended sooner.
+    /// The number of consecutive links that have ended within `briefTime`.
     private var briefLinks: Int = 0
     private var upSince: NIODeadline?
     /// Whether this process of the peer has accepted a direct link and not closed it gracefully. Only then does a

@@ -18,8 +18,8 @@ package struct LinkReceiver: Hashable, Sendable {
     private var next: UInt64?
     /// The sequence number in the response to this connection's hello.
     private var helloSequence: UInt64 = 0
-    /// Set after a restart of this node. It may have processed more than `highest`, because not every message is
-    /// stored.
+    /// Set after a restart of this node. The previous process may have processed records beyond `highest`, because not
+    /// every message is stored.
     private var isRestored = false
     /// The first sequence numbers of the batches that are processed and not stored yet.
     private var unstored: [UInt64] = []

@@ -116,12 +116,12 @@ package struct LinkSender: Sendable {
 
     /// How many QoS 1 and 2 records the broker has passed to this sender, including lost ones.
     package private(set) var taken: UInt64 = 0
-    /// How many batches with such records are held.
+    /// The number of queued or unacknowledged batches that have sequence numbers.
     private var sequencedBatches = 0
-    /// How many of those records, counted from the first, the peer has or will never receive.
+    /// How many of the `taken` records, counted from the first, the peer either has received or will never receive.
     package private(set) var finished: UInt64 = 0
 
-    /// `messages`, without the batches of claims and responses that were sent last. The peer acknowledges those late.
+    /// The value of `messages` without any trailing batches of claims and responses, which the peer acknowledges late.
     package var outstandingMessages: Int {
         let last: Int? = self.unacknowledged.lastIndex { !$0.content.isClaimBatch }
         return self.messages - (self.unacknowledged.count - (last.map { $0 + 1 } ?? 0))
@@ -342,8 +342,8 @@ package struct LinkSender: Sendable {
         }
     }
 
-    /// The peer has processed everything up to `sequence`. It stays here until it is acknowledged, so two nodes have
-    /// it.
+    /// The peer has processed all records up to `sequence`. They stay here until they are acknowledged, so two nodes
+    /// have them.
     package mutating func onHeld(_ sequence: UInt64) {
         self.finished = max(self.finished, self.taken(through: sequence))
     }
@@ -460,7 +460,7 @@ package struct LinkSender: Sendable {
         return rest
     }
 
-    /// The peer is given up, and its whole queue is dropped.
+    /// Drops the whole queue, because this node has stopped waiting for the peer.
     ///
     /// - Returns: how many messages of QoS 1 and 2 are lost.
     package mutating func onPeerLost() -> Int {

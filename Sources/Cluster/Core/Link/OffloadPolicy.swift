@@ -1,7 +1,7 @@
 package import NIOCore
 
-/// When links hand work to other event loops. A handoff costs two wake-ups, so small amounts stay on the link loop.
-/// Batches grow when that loop falls behind, so they reach these limits when help is needed.
+/// The thresholds at which links hand work to other event loops. A handoff costs two wake-ups, so small jobs stay on
+/// the link loop. Batches grow when the link loop falls behind, so they reach the thresholds when it needs help.
 package struct OffloadLimits: Sendable {
     /// The fewest messages that another loop is asked to match.
     package var messagesMin: Int = 32
@@ -58,7 +58,7 @@ package struct WorkerRotation: Sendable {
         self.unfinished = Array(repeating: 0, count: loops)
     }
 
-    /// The loop for the next job. Call `onFinished` for every result but 0.
+    /// The loop for the next job. Unless that is loop 0, call `onFinished` when the job has finished.
     package mutating func next() -> Int {
         for _ in self.unfinished.indices {
             self.last = (self.last + 1) % self.unfinished.count

@@ -17,8 +17,8 @@ package struct LinkClocks: Hashable, Sendable {
 /// Network delay inflates each sample, so the smallest difference is the best estimate. Samples older than a few
 /// minutes are forgotten, because clocks drift.
 package struct PeerClock: Hashable, Sendable {
-    /// Smaller differences count as none. Clocks that NTP synchronizes differ by that much, and nodes that leave an
-    /// expiry unchanged hold identical records.
+    /// Clock differences below this many milliseconds are ignored. Clocks that NTP synchronizes can differ by that
+    /// much, and nodes hold identical records only if they leave expiry times unchanged.
     static let differenceMin: Int64 = 250
     /// Subtracted from the difference, because even the fastest sample was delayed. No message may get a longer
     /// lifetime than its publisher gave it. [MQTT-3.3.2-6]

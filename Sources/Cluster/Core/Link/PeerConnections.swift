@@ -2,11 +2,11 @@ package import DunlinClusterTypes
 
 /// The state of the `connections` frames received from one peer process.
 package struct PeerConnections: Sendable {
-    /// This node has all entries of the peer's log up to here.
+    /// The serial up to which this node has all entries of the peer's log.
     package private(set) var serial: UInt64 = 0
-    /// This node has the direct entries up to here.
+    /// The position up to which this node has the peer's direct entries.
     package private(set) var direct: ConnectionPosition
-    /// By node, how much of its log need not be relayed to the peer.
+    /// For each node, the serial up to which its log need not be relayed to the peer.
     package private(set) var receipts: [UInt64: UInt64]
 
     package init(_ peer: NodeID) {

@@ -21,7 +21,7 @@ package struct RelayChoice: Hashable, Sendable {
     }
 
     /// - Parameter names: the members that can be asked, in order.
-    /// - Returns: nil if enough were asked for now.
+    /// - Returns: the member to ask next, or nil if no more should be asked until the next direct attempt has failed.
     package mutating func next(of names: [String]) -> String? {
         guard self.queried.count < Self.most else { return nil }
         let left = names.filter { !self.queried.contains($0) }

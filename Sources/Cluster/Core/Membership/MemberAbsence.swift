@@ -2,10 +2,10 @@
 package struct MemberAbsence: Hashable, Sendable {
     /// Where the member's persistent sessions are.
     package enum Sessions: Sendable {
-        /// Other nodes have them, or it had none.
+        /// Other nodes have the sessions, or the member had none.
         case recovered
-        /// A failover is running, was interrupted after they had moved, or has used a replica that may have lacked
-        /// some.
+        /// A failover is running, was interrupted after the sessions had migrated, or has used a replica that may have
+        /// lacked some of them.
         case unconfirmed
         case missing
     }
@@ -14,7 +14,7 @@ package struct MemberAbsence: Hashable, Sendable {
     package var address: String = ""
     package var hasLeft: Bool = false
     package var sessions: Sessions
-    /// Set only if its sessions are recovered.
+    /// The node that has replaced the member. It is set only if the member's sessions are recovered.
     package var replacedBy: String?
     /// For a former data directory, the name of its member.
     package var directoryMember: String?
@@ -59,8 +59,8 @@ extension MemberRegister {
 }
 
 extension NodeID {
-    /// A replica has the name of its primary, with a suffix if its promotion was interrupted and the member has
-    /// returned.
+    /// Whether this identifies a replica of `process`. A replica has the name of its primary, with a suffix if its
+    /// promotion was interrupted and the member has returned.
     func namesReplica(of process: NodeID) -> Bool {
         self == process || self.epoch == process.epoch && self.name.hasPrefix(process.name + "~")
     }

@@ -38,7 +38,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         package var address: String
         package var hasLeft: Bool = false
         package var isForgotten: Bool = false
-        /// Its promoted replica has handed over all sessions, although that failover may not have ended.
+        /// The member's promoted replica has handed over all sessions, although the failover may not have ended.
         package var isAdopted: Bool = false
         package var replacedBy: String?
 
@@ -58,7 +58,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
     /// A data directory whose member has returned with another one.
     package struct FormerDirectory: Codable, Hashable, Sendable {
         package var member: String
-        /// The last process that used it.
+        /// The boot epoch of the last process that used the directory.
         package var epoch: UInt64
         /// Its sessions were recovered or given up, or it had none.
         package var isSettled: Bool
@@ -67,7 +67,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
     private static let countMax: Int = 512
 
     package private(set) var entries: [String: Entry] = [:]
-    /// By `label`.
+    /// The former directories, keyed by `label(ofDirectory:of:)`.
     package private(set) var directories: [String: FormerDirectory] = [:]
 
     package init() {}
@@ -116,7 +116,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         self.entries[name]?.replacedBy = replacement
     }
 
-    /// - Parameter name: that of a member, or the label of a former directory.
+    /// - Parameter name: the name of a member, or the label of a former directory.
     package mutating func onForgotten(_ name: String) {
         self.entries[name]?.isForgotten = true
         self.directories[name]?.isSettled = true
@@ -170,7 +170,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         self.directories[label] = isNewer ? directory : known
     }
 
-    /// Drops the oldest entries that need no attention, and then the oldest others.
+    /// Enforces `countMax` by dropping the oldest entries, beginning with those that need no attention.
     private mutating func trim() {
         func trim<Value>(_ table: inout [String: Value], rank: (Value) -> (Int, UInt64)) {
             guard table.count > Self.countMax else { return }

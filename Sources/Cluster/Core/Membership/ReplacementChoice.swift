@@ -5,7 +5,8 @@ package import NIOCore
 /// A value without I/O or clock. `RegisterKeeper` drives it.
 package struct ReplacementChoice: Sendable {
     private static let period: TimeAmount = .hours(1)
-    /// A node that joins fewer running members is taken to add redundancy, whose loss must raise an alert.
+    /// A node that joins fewer running members than this is assumed to add redundancy, so it replaces none of them.
+    /// Losing that redundancy must raise an alert.
     private static let runningMembersMin: Int = 3
 
     private var until: NIODeadline
@@ -14,7 +15,7 @@ package struct ReplacementChoice: Sendable {
     /// The members that the cluster had when this node joined, and that it has never linked with.
     private var unmet: Set<String> = []
     private var met: Set<String> = []
-    /// The members that were serving persistent sessions when it joined.
+    /// The members that were serving persistent sessions when this node joined.
     private var running: Set<String> = []
 
     package init(now: NIODeadline) {
@@ -39,7 +40,8 @@ package struct ReplacementChoice: Sendable {
         if haveSessions, peers.count >= Self.runningMembersMin { self.running = peers }
     }
 
-    /// Prefers the previous user of its address, then a failed member, then the one that started last.
+    /// The member that this node replaces, if any. It prefers the member that had this node's address, then a failed
+    /// member, and then the member that started last.
     package func member(
         in register: MemberRegister,
         for ownName: String,

@@ -1,6 +1,6 @@
 /// Consecutive claims that go to the same peers, and can therefore be encoded once.
 package struct ClaimBatch: Sendable {
-    /// Client identifiers and user names can have 64 KiB each.
+    /// Batches are limited by size, because a client identifier and a user name can each be 64 KiB long.
     private static let bytesMax: Int = 16 << 10
     private static let overheadBytes: Int = 26
 

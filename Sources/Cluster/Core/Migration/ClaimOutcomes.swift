@@ -10,7 +10,7 @@ struct ClaimOutcomes: Sendable {
     private struct Ending: Sendable {
         var message: MigrationMessage
         var peer: String
-        /// By then the other node has timed out.
+        /// When the outcome can be forgotten, because the other node has timed out.
         var until: NIODeadline
     }
 
@@ -18,7 +18,8 @@ struct ClaimOutcomes: Sendable {
     private static let countMax = 10_000
 
     private var outcomes: Deque<Ending> = []
-    /// Claims that got no response because their node was declared dead, and until when that node waits for one.
+    /// Claims that got no response because their node was declared dead, each with the time at which that node stops
+    /// waiting.
     private var withoutResponse: [ClaimKey: NIODeadline] = [:]
     /// Finished claims whose sessions are not stored yet, and the sources to tell when they are.
     private var unstored: [UInt64: [String]] = [:]
@@ -27,7 +28,7 @@ struct ClaimOutcomes: Sendable {
         if !sources.isEmpty { self.unstored[number] = sources }
     }
 
-    /// - Returns: the sources that were waiting for this.
+    /// - Returns: the sources that were waiting for the claim's sessions to be stored.
     mutating func onStored(_ number: UInt64) -> [String] { self.unstored.removeValue(forKey: number) ?? [] }
 
     mutating func note(_ message: MigrationMessage, to peer: String, until: NIODeadline, now: NIODeadline) {
@@ -40,7 +41,7 @@ struct ClaimOutcomes: Sendable {
         self.withoutResponse[key] = until
     }
 
-    /// The node has repeated its claim, and will get a response to that.
+    /// The node has repeated its claim, and will get a response to the repeated claim.
     mutating func onClaimRepeated(_ key: ClaimKey) {
         if !self.withoutResponse.isEmpty { self.withoutResponse[key] = nil }
     }

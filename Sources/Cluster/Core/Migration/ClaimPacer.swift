@@ -43,7 +43,7 @@ package struct ClaimPacer<Claim> {
     private var clients: Set<String> = []
     private var firstArrival: NIODeadline = .distantPast
     private var lastArrival: NIODeadline = .distantPast
-    /// More claims are expected until then, because the last batch had several.
+    /// The time until which more claims are expected, because the last batch had several.
     private var burstEnd: NIODeadline = .distantPast
 
     package init() {}

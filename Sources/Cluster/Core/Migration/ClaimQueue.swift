@@ -20,7 +20,7 @@ package struct ClaimQueue<Claim> {
     private let runningMax: Int
     private let stallMax: TimeAmount
     private var sources: [String: Source] = [:]
-    /// By client. Each client has a session on this node, which limits their number.
+    /// The waiting claims, by client. Each of these clients has a session on this node, which limits their number.
     private var waiting: [String: (claim: Claim, source: String)] = [:]
     /// The sources, by claim number.
     private var running: [UInt64: String] = [:]
@@ -36,7 +36,7 @@ package struct ClaimQueue<Claim> {
 
     package subscript(clientID: String) -> Claim? { self.waiting[clientID]?.claim }
 
-    /// The client must have no other claim here.
+    /// Queues a claim if its source is busy. The client must have no other claim here.
     ///
     /// - Returns: false if the claim need not wait.
     package mutating func holds(_ claim: Claim, of clientID: String, source name: String) -> Bool {

@@ -41,8 +41,8 @@ package struct ClientCensus: Hashable, Sendable {
 extension MigrationCore {
     private static let claimsPerCensusMin: Int = 1_024
 
-    /// Each claim adds an entry to the peers' client location tables. A census is due when half of them may be
-    /// obsolete.
+    /// Whether a census is due. Each claim adds an entry to the peers' client location tables, and a census is due when
+    /// half of these entries may be obsolete.
     package func isCensusDue(sessionCount: @autoclosure () -> Int) -> Bool {
         let claims: Int = Int(clamping: self.lastNumber - self.lastCensus)
         return claims >= Self.claimsPerCensusMin && claims >= sessionCount()

@@ -3,9 +3,9 @@ import DunlinClusterTypes
 /// Records the last two nodes to which each client has connected.
 ///
 /// A client should wait only for those unresponsive nodes that may have its session. Every node knows them without
-/// asking: it sees the claim for each connection, and receives the list of a peer's sessions when they link. The
-/// directory is only a hint, because its capacity is limited and a session may have ended since its node's last
-/// `ClientCensus`. `BypassCore` decides when it is complete enough to replace a peer's response.
+/// asking: it sees the claim for each connection, and receives the list of a peer's sessions when they link. The table
+/// is only a hint, because its capacity is limited and a session may have ended since its node's last `ClientCensus`.
+/// `BypassCore` decides when it is complete enough to replace a peer's response.
 package struct ClientLocationTable: Sendable {
     package struct Holders: Hashable, Sendable {
         /// Where the client connected last.
@@ -33,9 +33,10 @@ package struct ClientLocationTable: Sendable {
     private var older: [UInt64: Entry] = [:]
     private var numbers: [String: UInt16] = [:]
     private var names: [String] = [""]
-    /// For each of `names`, how often it was noted since its entries were last pruned.
+    /// For each node in `names`, the number of calls of `note` since its entries were last pruned.
     private var notes: [Int] = [0]
-    /// Claims arrive in batches, so consecutive entries usually name the same node.
+    /// The index of the node that was noted last. Claims arrive in batches, so consecutive entries usually name the
+    /// same node.
     private var lastNumber: UInt16 = 0
     /// Entries were dropped for lack of room, so a client without one may have a session at any node.
     private(set) var hasEvicted: Bool = false
@@ -77,7 +78,7 @@ package struct ClientLocationTable: Sendable {
 
     /// Removes a node from the entries of clients that it no longer has sessions for.
     mutating func prune(_ node: String, by census: ClientCensus) {
-        // A pass over a large directory is not worth a few entries.
+        // Removing a few entries does not justify a pass over a large table.
         guard let number = self.numbers[node], self.notes[Int(number)] * 4 * self.numbers.count >= self.count else {
             return
         }
@@ -118,7 +119,7 @@ package struct ClientLocationTable: Sendable {
     private mutating func number(of node: String) -> UInt16 {
         if self.lastNumber != 0, self.names[Int(self.lastNumber)] == node { return self.lastNumber }
         if let number = self.numbers[node] { return number }
-        // Node names change over time. When the numbers are used up, start again with an empty directory.
+        // Node names change over time. When the numbers are used up, start again with an empty table.
         if self.names.count > Int(UInt16.max) {
             self = ClientLocationTable(countMin: self.countMin)
             self.hasEvicted = true

@@ -46,12 +46,12 @@ struct IncomingMigration: Sendable {
         case complete
         /// The source was declared dead after it had sent the whole session.
         case completeBeforeFailure
-        /// The source was declared dead earlier, so its queued messages are missing. If it has a replica, the replica
-        /// also contains the messages that have arrived here.
+        /// The source was declared dead before it had sent the whole session, so its queued messages are missing. If it
+        /// has a replica, the replica also contains the messages that have arrived here.
         case partial(hasReplica: Bool)
     }
 
-    /// Exceeds the size of any session's subscriptions.
+    /// A limit that exceeds the size of any session's subscriptions.
     private static let subscriptionBytesMax: Int = 256 << 20
 
     let epoch: UInt64

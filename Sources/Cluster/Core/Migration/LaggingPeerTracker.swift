@@ -47,9 +47,9 @@ struct LaggingPeerTracker: Sendable {
     typealias HeldClaim = (from: String, claim: MigrationMessage.Claim)
 
     struct LaggingPeer: Sendable {
-        /// The session rejects messages that come directly from this node.
+        /// The session rejects messages that come directly from the lagging peer.
         var isRejected: Bool
-        /// The source is linked to this node.
+        /// The source has reported that it is linked with the lagging peer.
         var isReady: Bool = false
         /// The node's marker has arrived, and its later messages wait for the backlog.
         var isMarked: Bool = false
@@ -68,7 +68,7 @@ struct LaggingPeerTracker: Sendable {
     }
 
     private var migrations: [Key: Migration] = [:]
-    /// Migrations that may have a deadline. `due(at:)` removes the others.
+    /// Migrations that may have a deadline. `due(at:)` removes those that have none.
     private var timed: Set<Key> = []
     private var keysByClient: [String: Set<Key>] = [:]
     private var migrationCounts: [NodeID: Int] = [:]

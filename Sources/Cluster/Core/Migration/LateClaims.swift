@@ -1,7 +1,7 @@
 /// Claims that have finished without some peers' responses. If such a peer has a session after all, it is merged.
 package struct LateClaims: Sendable {
     private var claims: [UInt64: (clientID: String, awaited: Set<String>)] = [:]
-    /// Those that were finished by a bypass, by client.
+    /// The claims that were finished by a bypass, by client.
     private var bypassing: [String: (number: UInt64, epoch: UInt64)] = [:]
 
     var count: Int { self.claims.count }
@@ -10,7 +10,7 @@ package struct LateClaims: Sendable {
 
     func hasBypass(for clientID: String) -> Bool { self.bypassing[clientID] != nil }
 
-    /// The epoch of the client's claim, if that has bypassed the peer.
+    /// The epoch of the client's claim, if that claim has bypassed the peer.
     func epoch(of clientID: String, bypassing peer: String) -> UInt64? {
         self.bypassing[clientID].flatMap { self.claims[$0.number]?.awaited.contains(peer) == true ? $0.epoch : nil }
     }

@@ -40,11 +40,12 @@ extension MigrationCore {
 
 /// One peer's response `none` to a batch of claims.
 ///
-/// These usually await the same peers, so they can share the storage of their sets, which also makes comparisons cheap.
+/// The claims of a batch usually await the same peers, so they can share the storage of their sets, which also makes
+/// comparisons cheap.
 private struct EarlyResponse {
     typealias Sets = (awaited: Set<String>, responded: Set<NodeID>)
 
-    /// Sharing costs one copy of the sets per batch.
+    /// Smaller batches do not share their sets, because sharing costs one copy of the sets per batch.
     static let sharingClaimsMin: Int = 8
 
     let node: NodeID

@@ -55,8 +55,9 @@ extension MigrationCore {
         let isReachable = self.peers.isReachable(peer, now: now)
         // Try again when there is a link. Epoch 0 is enough, because the peer's session is the older one in any case.
         if !isReachable { self.peers.compareLater(clientID, epoch: 0, at: peer) }
-        // The peer's claim may have arrived after the broker reserved the session for this merge. It then waits for the
-        // merge, which the peer would hold in turn. End the merge at once; the peer's claim resolves the duplicate.
+        // The peer's claim may have arrived after the broker reserved the session for this merge. That claim then waits
+        // for the merge, while the peer would defer the merge until its claim ends. End the merge at once; the peer's
+        // claim resolves the duplicate.
         let queriesPeer: Bool = isReachable && (isNew || !self.isFencing(clientID, for: peer))
         let message = MigrationMessage.Claim(
             number: self.nextNumber(),

@@ -41,7 +41,7 @@ extension MigrationCore {
         _ residual: Residual,
         now: NIODeadline
     ) -> [Action] {
-        // In any other case, the source takes the session back together with these messages.
+        // If the session has not arrived completely, the source takes it back together with these messages.
         guard let claim = self.claims[key.number], let incoming = claim.incoming[key.source], incoming.isReceived,
             !incoming.isPartial
         else { return [] }

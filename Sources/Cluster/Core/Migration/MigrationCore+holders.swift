@@ -11,8 +11,8 @@ import NIOCore
 /// detection time. It counts from when the node lost its link or left a claim unanswered, not from when the client
 /// connected. A node that is never declared dead thus cannot keep clients out forever.
 ///
-/// It does not apply if the client requests a clean start, if this node already has a session for the client, or once
-/// the most recent holder has sent its session. A transfer always uses it.
+/// The longer wait does not apply if the client requests a clean start, if this node already has a session for the
+/// client, or once the most recent holder has sent its session. A transfer always uses it.
 extension MigrationCore {
     /// The nodes that may have a client's session, and until when to wait for each.
     func likelyHolders(of clientID: String, _ now: NIODeadline) -> [String: NIODeadline] {
@@ -80,8 +80,8 @@ extension MigrationCore {
     /// dead in the meantime will not respond, and keeps the session.
     private func isClaimed(_ session: HeldSession, from peer: String) -> Bool {
         guard let claim = self.claims.connection(of: session.clientID) else { return false }
-        // The peer may refuse an older claim, which still keeps a session that arrives from a third node. The peer's
-        // own claim does not fetch that session if the peer has declared this node dead in the meantime.
+        // The peer may refuse an older claim, but that claim still keeps a session that arrives from a third node. The
+        // peer's own claim does not fetch that session if the peer has declared this node dead in the meantime.
         if (session.epoch, peer) > (claim.message.epoch, self.name) { return false }
         // The peer has taken its paged session back, and a claim for a merge does not start again.
         if !claim.isNew, claim.paging.involves(peer) { return false }

@@ -115,7 +115,8 @@ extension MigrationCore {
         let isRejected = claim.isNew && claim.incoming.count == 1 && isPresent
         var nodes: [NodeID: LaggingPeerTracker.LaggingPeer] = [:]
         for node in missing {
-            // A process that has ended sends no further marker. One that this node has not met yet may.
+            // A process that has ended sends no further marker, but a process that this node has not met yet may send
+            // one.
             let hasEnded = !self.isKnown(node) && (self.id(of: node.name) != nil || incoming.marked.contains(node))
             let state = LaggingPeerTracker.LaggingPeer(
                 isRejected: isRejected && !hasEnded && node.name != self.name,
@@ -289,8 +290,8 @@ extension MigrationCore {
             actions += self.acceptFrom(key, node, now: now)
             guard wasHeld else { continue }
             RecoveryBranch.forwardedBacklogTimesOut.mark()
-            // The source is unresponsive. Do not pause the node's messages as long again for each of its other
-            // sessions.
+            // The source is unresponsive, so stop waiting for its other sessions too. Otherwise each of them would
+            // pause the node's messages for another timeout.
             for other in self.laggingPeerTracker.sortedTimedKeys where other.source == key.source {
                 actions += self.acceptFrom(other, node, now: now)
             }

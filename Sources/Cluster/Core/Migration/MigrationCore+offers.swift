@@ -12,8 +12,8 @@ extension MigrationCore {
         /// How many sessions are offered at a time: enough to keep peers busy, few enough for links that also carry
         /// messages.
         private static let openMax = 64
-        /// How many of them may be unsent while clients are claiming their sessions. Each step of a client's migration
-        /// queues behind those of the offers.
+        /// How many offered sessions may be unsent while clients are claiming their sessions. The limit is low because
+        /// each step of a client's migration queues behind the steps of the offers.
         private static let unsentMaxBesideClients = 4
         /// How long after one client's claim another is expected.
         private static let clientInterval = TimeAmount.milliseconds(20)
@@ -50,7 +50,7 @@ extension MigrationCore {
             max(offer.deadline, self.extendedUntil[offer.peer] ?? .distantPast)
         }
 
-        /// Nil if no session is left, or enough are in flight.
+        /// The next session to offer, or nil if none is left or enough are in flight.
         mutating func nextSession(now: NIODeadline) -> OfferedSession? {
             guard self.open.count < Self.openMax else { return nil }
             if now < self.expectsClientsUntil {
@@ -84,12 +84,13 @@ extension MigrationCore {
             return nil
         }
 
-        /// A busy peer may take long to claim all its sessions, so each claim extends the deadline of the others.
+        /// A busy peer may take long to claim all its sessions, so each of its claims extends the deadline of its other
+        /// offers.
         mutating func onClaim(of client: String, from peer: String, until deadline: NIODeadline) {
             if self.open[client]?.peer == peer { self.extendedUntil[peer] = deadline }
         }
 
-        /// Offers that peer's sessions to the other peers.
+        /// Offers the sessions that were offered to an absent peer to the other peers instead.
         mutating func onPeerAbsent(_ peer: String) {
             for (client, offer) in self.open.sorted(by: { $0.key < $1.key }) where offer.peer == peer {
                 self.open[client] = nil

@@ -113,7 +113,7 @@ extension MigrationCore {
         guard let primary = self.promotedReplicas.first(where: { $0.value == name })?.key else { return [] }
         let departing: [OutgoingMigration] = self.outgoing.values.filter { $0.key.destination == primary.name }
         for outgoing in departing { self.outgoing[outgoing.key]?.sawPromotedReplica = true }
-        // Omit a session that is migrating back there, because it may have arrived before that node died.
+        // Omit a session that is migrating back to the primary, because it may have arrived before the primary died.
         let leaving = Set(departing.map(\.claim.clientID))
         let migrated = self.recentMigrations.sessions(from: primary).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = MigrationMessage.migrated(all: migrated).map { .send($0, to: name) }
@@ -129,7 +129,8 @@ extension MigrationCore {
         return actions
     }
 
-    /// A peer is linked. It may be a promoted replica, or a node that was declared dead and whose replica claims await.
+    /// A peer is linked. It may be a promoted replica, or a node that was declared dead. Claims that were waiting for a
+    /// replica of the node then ask the node itself.
     mutating func queryPrimary(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
@@ -192,8 +193,9 @@ extension MigrationCore {
         self.awaitPromotedReplica(of: peer, for: number, now: now)
     }
 
-    /// Makes a client whose node has just been declared dead wait as long as one that connected just before. After a
-    /// brief network partition the node is back by then, and its replica node may have been unreachable too.
+    /// Makes a client whose node has just been declared dead wait as long as a client that connected just before the
+    /// declaration. After a brief network partition the node is back by then, and its replica node may have been
+    /// unreachable too.
     mutating func awaitFailedHolder(of clientID: String, for number: UInt64, now: NIODeadline) {
         guard let peer = self.directory.holders(of: clientID)?.last else { return }
         if let since = self.peers.failureTime(of: peer), let primary = self.id(of: peer),
@@ -270,7 +272,8 @@ extension MigrationCore {
 
     /// A node has responded to a claim, so the claim need not wait for its replica.
     mutating func noteResponse(_ number: UInt64, of peer: String) {
-        // Only this process counts, because it may know nothing of an earlier one's sessions.
+        // The response counts only for the peer's current process, which may know nothing of an earlier process's
+        // sessions.
         let node: NodeID = self.peers.presumedID(of: peer)
         self.claims[number]?.responded.insert(node)
         self.claims[number]?.replicas[node] = nil

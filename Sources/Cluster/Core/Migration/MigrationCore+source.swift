@@ -12,8 +12,8 @@ extension MigrationCore {
             {
                 return [.send(.response(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
             }
-            // Defer it until this node's claim has ended. That takes a bounded time, because no claim waits for a later
-            // one.
+            // Defer the peer's claim until this node's claim has ended. That takes a bounded time, because no claim
+            // waits for a later one.
             self.claims[own.number]?.held.append((peer, claim))
             return []
         }
@@ -30,8 +30,8 @@ extension MigrationCore {
         }
         if let outgoing = self.outgoing.migration(of: claim.clientID) {
             let key: ClaimKey = outgoing.key
-            // The same order applies while the session is migrating to a third node, which may be waiting for this
-            // claimant.
+            // Claims are also ordered by epoch and node name while the session is migrating to a third node, which may
+            // be waiting for this claimant.
             if (outgoing.claim.epoch, key.destination) > (claim.epoch, peer)
                 || outgoing.paging != nil && peer != key.destination && claim.isRetry(of: outgoing.claim)
             {

@@ -71,11 +71,11 @@ package struct MigrationCore: Sendable {
         package var partTimeout = TimeAmount.seconds(10)
         /// How long the source waits for the next step of a migration before it takes the session back.
         package var sourceTimeout = TimeAmount.seconds(15)
-        /// The same for the confirmation of a session that it has sent. A destination whose disk fails must have
-        /// stopped by then, so that the client resumes the session in its replica instead of this older copy.
+        /// How long the source waits for the confirmation of a session that it has sent. A destination whose disk fails
+        /// must have stopped by then, so that the client resumes the session in its replica instead of this older copy.
         package var confirmationTimeout: TimeAmount = .seconds(20)
-        /// Whether the source takes a sent session back after that timeout even though the destination is linked. The
-        /// destination may be waiting for a replica node.
+        /// Whether the source takes a sent session back after `confirmationTimeout` even though the destination is
+        /// linked. The destination may be waiting for a replica node.
         package var takesBack = true
         /// How long a session rejects a lagging peer's messages once that peer is linked again. Afterwards it accepts
         /// them even without a marker.
@@ -96,9 +96,10 @@ package struct MigrationCore: Sendable {
         /// The client has connected to another node at the same time.
         case superseded
         case notAuthorized
-        /// Its session is at a node that does not hand it over.
+        /// The client's session is on a node that does not hand it over.
         case unavailable
-        /// The node with its session has declared this node dead in the meantime, so the claim must be repeated.
+        /// The node with the client's session has declared this node dead in the meantime, so the claim must be
+        /// repeated.
         case interrupted
     }
 
@@ -130,8 +131,8 @@ package struct MigrationCore: Sendable {
         case leave(ClaimKey, keepsRoutes: Bool)
         /// Encode the messages that a lagging peer sent before its marker; `onResidualTaken` follows.
         case takeResidual(ClaimKey, node: NodeID)
-        /// The same before the destination has confirmed the session, so the broker keeps a copy; `onEarlyResidualTaken`
-        /// follows.
+        /// Encode a lagging peer's messages before the destination has confirmed the session. Unlike with
+        /// `takeResidual`, the broker keeps a copy; `onEarlyResidualTaken` follows.
         case takeEarlyResidual(ClaimKey, node: NodeID)
         /// Replaces `takeResidual` once the destination has stopped or failed; `onResidualRedirected` follows.
         case redirectResidual(ClaimKey, node: NodeID)
@@ -183,7 +184,7 @@ package struct MigrationCore: Sendable {
         package var isNew: Bool
         /// Nodes that have not responded.
         package var awaited: Set<String>
-        /// Until then the claim waits for all of `awaited`, and afterwards only for `holders`.
+        /// Until this deadline the claim waits for all of `awaited`, and afterwards only for `holders`.
         var deadline: NIODeadline
         var isOverdue = false
         var requiresAllResponses: Bool = false
@@ -230,7 +231,7 @@ package struct MigrationCore: Sendable {
     package var keepsResidualQueues: Bool = false
     /// The sessions that this node is offering to its peers; nil unless it is stopping.
     var offers: Offers?
-    /// The nodes that have taken those sessions, by client. An entry lasts until the client's next claim.
+    /// The nodes that have taken offered sessions, by client. An entry lasts until the client's next claim.
     var handedOff: [String: NodeID] = [:]
     /// When a peer last took a session while this node was offering its sessions.
     package internal(set) var lastOfferTakenAt: NIODeadline?
@@ -309,12 +310,12 @@ package struct MigrationCore: Sendable {
         case .offer(let sessions):
             return sessions.map { .adopt($0, peer: peer) }
         case .replica(let number, let primary):
-            // A promoted replica holds no replicas. It has handed the session to that node, which may already have
-            // responded.
+            // A promoted replica holds no replicas, so this message means that it has handed the session to `primary`,
+            // which may already have responded.
             if self.promotedReplicas.values.contains(peer) { self.claims[number]?.isOvertaken = true }
             return self.onReplica(number, of: primary, now: now)
         case .handedOff(let number, let holder):
-            // That node may have responded before it took the session.
+            // The holder may have responded before it took the session.
             self.claims[number]?.isOvertaken = true
             return self.onReplica(number, of: holder, now: now)
         case .migrated(let sessions):
@@ -418,7 +419,7 @@ package struct MigrationCore: Sendable {
                 if mayTakeBack || !self.peers.linked.contains(key.destination) { actions += self.cancel(key, now: now) }
             }
         }
-        // Only the claims that are due, because many clients may be waiting for one node.
+        // Process only the claims that are due, because many clients may be waiting for one node.
         let due: [UInt64] = self.claims.sortedNumbers { $0.nextDeadline.map { $0 <= now } == true }
         for number in due { actions += self.onTime(number, now) }
         actions += self.onPagingTime(now)

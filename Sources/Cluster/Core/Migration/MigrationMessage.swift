@@ -67,8 +67,8 @@ package enum MigrationMessage: Hashable, Sendable {
     /// The response to a claim if a session migrates: its subscriptions, in parts. The listed lagging peers must not be
     /// asked for their markers yet.
     case subscriptions(claim: UInt64, epoch: UInt64, isLast: Bool, laggingPeers: [NodeID], ByteBuffer)
-    /// Requests the receiver's marker. This change of the destination's table contains the session's routes, so the
-    /// receiver must apply it first.
+    /// Requests the receiver's marker. Change `tableSequence` of the destination's table contains the session's routes,
+    /// so the receiver must apply that change first.
     case markerRequest(claim: UInt64, source: String, tableSequence: UInt64)
     /// The source queues the sender's messages before this point, and the destination those after it.
     case marker(ClaimKey, source: String)
@@ -131,7 +131,7 @@ package enum MigrationMessage: Hashable, Sendable {
     case absences([AbsentMember])
     /// Asks the receiver to confirm that it has routed all earlier messages from the sender.
     case flush(UInt64)
-    /// The response, with the number of the request.
+    /// The response to `flush`, with the number of the request.
     case flushed(UInt64)
     /// Lets claims finish without the response of an unresponsive peer.
     case bypass(BypassMessage)

@@ -12,7 +12,8 @@ struct MigrationPeers: Sendable {
     /// A promoted replica's request to be told when its wills have reached all sessions here.
     struct Barrier: Equatable, Sendable {
         let number: UInt64
-        /// The migrations to this node that were running when it arrived. Later ones find the wills in their sessions.
+        /// The migrations to this node that were running when the request arrived. Later migrations find the wills in
+        /// their sessions.
         let claims: [UInt64]
         var wasLaggingPeer: Bool = false
     }
@@ -23,14 +24,16 @@ struct MigrationPeers: Sendable {
         var isAlive: Bool = false
         /// The boot epoch of the process whose messages may still arrive, even if it has been declared dead.
         var epoch: UInt64?
-        /// When it was sent the first claim since its last response.
+        /// When the oldest claim since the peer's last response was sent to it.
         var awaitedSince: NIODeadline?
         var isLoggedUnresponsive: Bool = false
-        /// When it was declared dead, if it has replicas, may be alive, and no replica has been promoted.
+        /// When the peer was declared dead. It is set only while the peer has replicas, may be alive, and none of its
+        /// replicas has been promoted.
         var failedAt: NIODeadline?
-        /// After its failure, its clients wait until then for unresponsive nodes, which may hold its replicas.
+        /// After the peer has failed, its clients wait until this time for unresponsive nodes, which may hold its
+        /// replicas.
         var replicaNodeDeadline: NIODeadline?
-        /// The epochs of the sessions that it announced while it was unreachable, by client.
+        /// The epochs of the sessions that the peer announced while it was unreachable, by client.
         var uncomparedSessions: [String: UInt64] = [:]
         var barrier: Barrier?
     }

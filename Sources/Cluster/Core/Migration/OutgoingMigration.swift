@@ -32,7 +32,7 @@ package struct OutgoingMigration: Sendable {
         let epoch: UInt64
         /// The migration that brought the session here, if it still has lagging peers.
         let earlier: UInt64?
-        /// The lagging peers of that migration whose backlogs have not arrived.
+        /// The lagging peers of the `earlier` migration whose backlogs have not arrived.
         var unsettled: Set<NodeID>
         /// Nodes whose markers have arrived.
         var marked: Set<NodeID> = []
@@ -50,7 +50,8 @@ package struct OutgoingMigration: Sendable {
     struct Snapshot: Sendable {
         /// Nodes whose messages from before their markers may be missing.
         let laggingPeers: Set<NodeID>
-        /// Nodes that became members afterwards. They know the destination, so they have no backlog here.
+        /// Nodes that became members after the session was encoded. They know the destination, so they have no backlog
+        /// here.
         var late: Set<NodeID> = []
     }
 

@@ -2,7 +2,7 @@
 package struct OutgoingMigrationTable: Sendable {
     private var migrations: [ClaimKey: OutgoingMigration] = [:]
     private var keysByClient: [String: ClaimKey] = [:]
-    /// By the number of the earlier migration that brought the session here.
+    /// The keys of the migrations, by the number of the earlier migration that brought each session here.
     private var keysByMigration: [UInt64: ClaimKey] = [:]
     /// Claims that arrived while their clients were connecting here. The epoch is that of the local connection once it
     /// has its session, and 0 before.

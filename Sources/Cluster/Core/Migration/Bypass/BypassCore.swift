@@ -1,9 +1,10 @@
 /// Decides when a claim may rely on `ClientLocationTable` instead of an unresponsive peer's response. This is a *bypass*.
 ///
-/// The directory is complete for a peer that has listed its sessions and awaits this node's response before it accepts
-/// a client. If two nodes bypassed each other, a client that moves between them would not find its session. A node
+/// The table is complete for a peer that has listed its sessions and awaits this node's response before it accepts a
+/// client. If two nodes bypassed each other, a client that moves between them would not find its session. A node
 /// therefore announces a bypass through a third node, the *witness*. The witness's notice precedes its responses to the
-/// unresponsive node's later claims, so that node distrusts its directory in time, even if the direct link is stalled.
+/// unresponsive node's later claims, so that node stops relying on its own table in time, even if the direct link is
+/// stalled.
 ///
 /// A bypass is requested if, at three consecutive checks, some claim lacks only that peer's response and the peer has
 /// responded to none in between. The round trip to the witness also keeps a node from mistaking its own stall for a
@@ -29,10 +30,11 @@ package struct BypassCore: Sendable {
 
     private static let failedChecksMax: Int = 3
 
-    /// By peer, the consecutive checks at which a claim awaited it alone, since its last response.
+    /// For each peer, the number of consecutive checks since its last response at which a claim was waiting only for
+    /// that peer.
     private var failedChecks: [String: Int] = [:]
     private var peers: [String: Peer] = [:]
-    /// By unresponsive peer.
+    /// The requested and granted bypasses, by the name of the unresponsive peer.
     private var bypasses: [String: Bypass] = [:]
     private var lastNumber: UInt64
 
@@ -95,7 +97,8 @@ package struct BypassCore: Sendable {
 
     // MARK: Bypasses
 
-    /// A claim's age is no evidence: under load all responses are late, and some peer is always the last.
+    /// Requests a bypass of each peer that has failed enough checks. A claim's age is not used as evidence, because
+    /// under load all responses are late, and some peer is always the last.
     ///
     /// - Parameter unresponsive: the peers whose response is the only one that some claim lacks.
     mutating func onCheck(unresponsive: Set<String>) -> [MigrationCore.Action] {

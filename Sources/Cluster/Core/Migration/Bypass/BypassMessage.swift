@@ -17,7 +17,7 @@ package struct BypassMessage: Hashable, Sendable {
 
     package var step: Step
     package var number: UInt64
-    /// Empty in a query and its responses.
+    /// The node that the step refers to. It is empty in a query and its responses.
     package var node: String
 
     package init(_ step: Step, _ number: UInt64, node: String = "") {

@@ -3,7 +3,7 @@ import NIOCore
 
 /// Finishes claims without the response of one unresponsive peer that cannot have the session.
 extension MigrationCore {
-    /// Exempts a claim from bypasses, for a reason that the directory does not show.
+    /// Exempts a claim from bypasses, for a reason that the client location table does not show.
     package mutating func requireAllResponses(to number: UInt64) {
         self.claims[number]?.requiresAllResponses = true
     }
@@ -47,7 +47,7 @@ extension MigrationCore {
         // A node makes no claim for an identifier that it has just assigned.
         if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
         guard let holders = self.directory.holders(of: clientID) else { return true }
-        // Two refused connections are enough to displace the session's node from the directory.
+        // Two refused connections are enough to displace the session's node from the client location table.
         if claim.isNew, !claim.message.discards, holders.previous != nil { return false }
         // The peer may have adopted the sessions of a node that is gone.
         return holders.last != peer && holders.previous != peer && claim.queried.contains(holders.last)
@@ -55,8 +55,8 @@ extension MigrationCore {
 
     /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.
     ///
-    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be
-    /// closed.
+    /// The peer defers the newer claim until its own has finished. If this node also yielded to the peer's claim, both
+    /// connections would be closed.
     func bypassingEpoch(superseding claim: MigrationMessage.Claim, from peer: String) -> UInt64? {
         guard !claim.isTransfer, let epoch = self.late.epoch(of: claim.clientID, bypassing: peer) else { return nil }
         return (epoch, self.name) > (claim.epoch, peer) ? epoch : nil

@@ -46,7 +46,8 @@ extension MigrationCore {
         return actions + self.finishIfDone(number, now: now)
     }
 
-    /// Whether the subscriptions of this peer's session are expected. Those of the source end its paging.
+    /// Whether the subscriptions of this peer's session are expected. If the peer is the source of the pages, its
+    /// subscriptions end the paging.
     mutating func acceptsSubscriptions(_ number: UInt64, from peer: String) -> Bool {
         guard let claim = self.claims[number] else { return true }
         guard claim.paging.source == peer else { return claim.paging.admits(peer) }
@@ -93,7 +94,7 @@ extension MigrationCore {
 
     // MARK: Pages
 
-    /// Call it after each input.
+    /// Returns the next steps of the paged transfers. Call it after each input.
     package mutating func pullPages(now: NIODeadline) -> [Action] { self.puller.advance(now: now) }
 
     package mutating func onPagesOpened(

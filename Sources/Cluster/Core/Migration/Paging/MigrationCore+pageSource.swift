@@ -2,7 +2,8 @@ package import NIOCore
 
 /// The source's side of a paged transfer, which is the `paging` phase of an `OutgoingMigration`.
 extension MigrationCore {
-    /// Decides whether a fenced session's queue moves inline, and if so counts it until the migration ends.
+    /// Decides whether a session's queue is sent inline instead of in pages. If so, the queue counts towards
+    /// `inlineBytesMax` until the migration ends.
     package mutating func admitsInline(_ key: ClaimKey, queuedBytes: Int) -> Bool {
         guard queuedBytes >= self.settings.paging.queueBytesMin else { return true }
         var total: Int = queuedBytes

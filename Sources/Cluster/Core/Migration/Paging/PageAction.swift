@@ -15,16 +15,16 @@ package enum PageAction: Hashable, Sendable {
     }
 
     // At the source.
-    /// `onHeadRead` follows.
+    /// Read the session without its messages; `onHeadRead` follows.
     case readHead(ClaimKey)
-    /// `onPageRead` follows.
+    /// Read the next page of the queue; `onPageRead` follows.
     case readPage(ClaimKey, bytes: Int, safeThrough: UInt64)
     /// The destination has all pages; `onFenced` follows.
     case resume(ClaimKey)
     // At the destination.
     /// Prepare to store pages; `onPagesOpened` follows.
     case open(UInt64, source: String, head: ByteBuffer)
-    /// `onPageStored` follows.
+    /// Store a page; `onPageStored` follows.
     case store(UInt64, source: String, page: ByteBuffer, through: UInt64)
     case drop(UInt64, source: String, Failure)
 }

@@ -94,14 +94,14 @@ struct PagePuller: Sendable {
 
     static let pullsPerSourceMax: Int = 4
     private static let outstandingBytesMax: Int = 4 << 20
-    /// Transfers with waiting clients may open as many again.
+    /// The limit for open transfers from one source. It is doubled for transfers whose clients are waiting.
     private static let openPerSourceMax: Int = 4
     private static let largeQueueBytes: Int = 1 << 20
-    /// If storing the last pages takes longer, the messages queued in the meantime are paged too.
+    /// If storing the last pages takes longer than this, the messages queued in the meantime are paged too.
     private static let catchUpTimeMax: TimeAmount = .seconds(1)
     private static let extraRoundsMax: Int = 3
     private static let windowLifetime: TimeAmount = .seconds(10)
-    /// Generous, because a write may be waiting for a promoted replica to free disk space.
+    /// This timeout is generous, because a write may be waiting for a promoted replica to free disk space.
     private static let storageTimeout: TimeAmount = .seconds(60)
 
     private let settings: PagingSettings

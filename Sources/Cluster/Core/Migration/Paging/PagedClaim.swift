@@ -22,7 +22,7 @@ struct PagedClaim: Sendable {
 
     var isActive: Bool { self.source != nil || !self.heads.isEmpty }
 
-    /// The source, or else the candidates.
+    /// The chosen source or, until one is chosen, the nodes that have sent a complete head.
     var peers: [String] { self.source.map { [$0] } ?? self.heads.keys.sorted() }
 
     func involves(_ peer: String) -> Bool { self.source == peer || self.heads[peer] != nil }
