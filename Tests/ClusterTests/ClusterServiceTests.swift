@@ -191,7 +191,7 @@ struct ClusterServiceTests {
         publisher.publish("r/1", "new", qos: 1, retain: true)
         publisher.publish("r/2", "gone", qos: 1, retain: true)
         publisher.publish("r/2", "", qos: 1, retain: true)
-        // The count is already 1 after the first message.
+        // Wait for the tombstone first, because the count of retained messages is already 1 after the first message.
         #expect(try await eventually { b.broker.retained.tombstoneCount == 1 })
         #expect(try await eventually { b.broker.retained.count == 1 })
         let c = try await TestNode.start("c", seed: b)
@@ -270,7 +270,7 @@ struct ClusterServiceTests {
         let publisher = try await a.connect("p")
         let rounds = 100
         for round in 0..<rounds {
-            // Each cut must hit an open link, so wait until the link has been opened again.
+            // Each reset must hit an open link, so wait until the link has been opened again.
             #expect(
                 try await eventually { await a.cluster.statistics().first.map { $0.connects > round } ?? false }
             )

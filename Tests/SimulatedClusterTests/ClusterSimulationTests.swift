@@ -36,8 +36,8 @@ struct ClusterSimulationTests {
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
-    /// Runs a simulation and prints its findings. Those with an accepted cause are printed only if they are settled, or
-    /// in a survey or trace.
+    /// Runs a simulation and prints its findings. A finding with an accepted cause is printed only if its scope is
+    /// `settled`, or in a survey or trace.
     ///
     /// - Returns: a failure to rerun with a trace. A survey records failures here instead, and returns nil.
     private static func run(_ simulation: ClusterSimulation, profile: String) -> String? {
@@ -97,7 +97,7 @@ struct ClusterSimulationTests {
     func promises(profile: ClusterSimulation.FaultProfile) throws {
         var tally = Tally()
         var failures: [String] = []
-        // In the full suite, a third of all runs are of a pair.
+        // In the full suite, the `pair` profile gets a third of all runs.
         let seeds = profile == .pair ? Self.seeds(count: TestEnvironment.scaled(3, full: 350)) : Self.seeds
         for seed in seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, profile: profile)

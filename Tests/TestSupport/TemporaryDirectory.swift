@@ -7,7 +7,7 @@ import Foundation
 package enum TemporaryDirectory {
     package static func with<Value>(_ body: (String) async throws -> Value) async throws -> Value {
         let path = "/tmp/dunlin-test.\(UUID().uuidString.prefix(8))"
-        // Fails if it exists.
+        // Creating the directory fails if it already exists, so no two tests share one.
         try FileManager.default.createDirectory(
             atPath: path,
             withIntermediateDirectories: false,
@@ -26,7 +26,7 @@ package enum TemporaryDirectory {
 
 /// A directory that a test writes files into.
 package struct TestFiles {
-    /// Ends with a slash.
+    /// The directory's path, which ends with a slash.
     package let directory: String
 
     package init(directory: String) {

@@ -30,7 +30,7 @@ package struct TestCertificates {
         }
     }
 
-    /// Runs a test with a server certificate of the name `localhost`, and removes the files.
+    /// Runs `body` with a new CA and a server certificate for `localhost`, and then removes their files.
     package static func run(_ body: (TestCertificates) async throws -> Void) async throws {
         try await TemporaryDirectory.with { directory in
             let certificates = TestCertificates(directory: directory, ca: try Self.makeCA("authority"))
@@ -50,7 +50,7 @@ package struct TestCertificates {
         try Data(text.utf8).write(to: URL(fileURLWithPath: self.path(name)), options: .atomic)
     }
 
-    /// Puts a server certificate where a listener reads it.
+    /// Writes a server certificate and its key to `certificateFile` and `keyFile`.
     package func install(_ signed: Signed) throws {
         try self.write(signed.keyPEM, to: "key.pem")
         try self.write(signed.certificatePEM, to: "cert.pem")
@@ -63,7 +63,7 @@ package struct TestCertificates {
         return Signed(certificate: certificate, key: key)
     }
 
-    /// A certificate with this common name, or with none.
+    /// Signs a new certificate with this common name, or without one if `name` is nil.
     package func sign(_ name: String?, daysLeft: Double = 10) throws -> Signed {
         try self.sign(subject: DistinguishedName { if let name { CommonName(name) } }, daysLeft: daysLeft)
     }

@@ -73,7 +73,8 @@ package final class TestClient: Sendable {
         }.connect(to: address).get()
     }
 
-    /// An MQTT 5 client on a channel that `open` creates with the given handler. Must be called on its event loop.
+    /// Creates an MQTT 5 client on a channel that `open` creates with the given handler. Must be called on that
+    /// channel's event loop.
     package init(open: (any ChannelHandler) throws -> any Channel) throws {
         self.version = .v5
         self.channel = try open(Handler(self.inbox, .v5, nil))

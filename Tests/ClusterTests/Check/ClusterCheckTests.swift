@@ -83,7 +83,7 @@ struct ClusterCheckTests {
 
     @Test("a cluster check accepts a replica of a busy table that matches a state reported in a later round")
     func busyTable() {
-        // In the first round the replica is newer than the report of a, which includes that state in the second.
+        // In the first round the replicas are newer than node a's report. Its second report includes their state.
         var first = Self.reports()
         var second = Self.reports()
         let seen = Self.table(of: "a", sequence: 8)

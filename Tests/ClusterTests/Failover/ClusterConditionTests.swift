@@ -19,7 +19,7 @@ struct ClusterConditionTests {
     }
 
     @Test(
-        "an absence that a peer reports keeps its age, and makes the cluster unhealthy only if the member failed",
+        "an unreachable member that a peer reports keeps its age, and makes the cluster unhealthy only if it failed",
         arguments: [false, true]
     )
     func absences(hasLeft: Bool) {
@@ -40,7 +40,7 @@ struct ClusterConditionTests {
         #expect(!witness.retainsHistory)
     }
 
-    @Test("an absence that this node only presumes is not reported to peers, and a peer's report replaces it")
+    @Test("a node does not report a member that it only presumes unreachable, and a peer's report takes precedence")
     func presumed() {
         var core = FailoverCore()
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)
@@ -51,7 +51,7 @@ struct ClusterConditionTests {
         #expect(core.absentMembers(at: self.start) == report)
     }
 
-    @Test("a list of absent members has a fixed encoding, and a truncated or oversized one is rejected")
+    @Test("a list of unreachable members has a fixed encoding, and a truncated or oversized one is rejected")
     func encoding() throws {
         let member = AbsentMember(name: "a", ageSeconds: 258, hasLeft: true)
         let message = MigrationMessage.absences([member])

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Cluster
 
-@Suite("Stepping aside for a failing disk")
+@Suite("Stopping a node whose disk is failing")
 struct DiskFaultPolicyTests {
     /// The actions by check number, for a disk that has already been failing for `start` at the first check.
     private func actions(checks: Int, start: Duration = .zero, hasReplica: Bool) -> [Int: DiskFaultPolicy.Action] {

@@ -74,7 +74,7 @@ struct EarlyAdoptionTests {
         #expect(!core.expectsPromotion(of: self.primary))
     }
 
-    @Test("an absent member keeps the cluster unhealthy for a day, unless it is forgotten", arguments: [false, true])
+    @Test("a dead member keeps the cluster unhealthy for a day, unless it is forgotten", arguments: [false, true])
     func health(isForgotten: Bool) {
         var core = FailoverCore()
         core.onAbsent("a", now: self.at(.zero))

@@ -49,7 +49,7 @@ struct InterruptedFailoverTests {
         for running in peers + [node] { try await running.stop() }
     }
 
-    /// The states after one heartbeat with the obstacle and one without it.
+    /// Returns the backlog's state after one heartbeat with the obstacle, and after a second heartbeat without it.
     private static func states(of hub: LinkHub, around obstacle: Obstacle) -> [State] {
         let primary = NodeID(name: "primary", epoch: 1)
         let name = PromotedReplica.name(of: primary, at: "host")

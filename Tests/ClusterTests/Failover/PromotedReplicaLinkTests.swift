@@ -164,7 +164,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a node treats a promoted replica as a peer only while that replica's primary is absent")
+    @Test("a node treats a promoted replica as a peer only while that replica's primary is unreachable")
     func waitsForPrimary() async throws {
         let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
@@ -198,7 +198,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("the host of an outdated promoted replica is notified, even if its link comes up later")
+    @Test("the host of an outdated promoted replica is told to close it, even if the link to that host comes up later")
     func outdatedBeforeTheLink() async throws {
         let node = try await RunningNode.start("b", epoch: 3)
         let host = try await RunningNode.start("c")

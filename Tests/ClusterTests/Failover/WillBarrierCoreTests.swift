@@ -76,7 +76,7 @@ struct WillBarrierCoreTests {
         #expect(core.delays(claim, .none))
         core.onResponded(claim, held)
         #expect(!core.delays(claim, .none))
-        // The migration failed, and the session is here again.
+        // The migration failed, so the promoted replica has the session again.
         #expect(core.delays(claim, held))
     }
 }

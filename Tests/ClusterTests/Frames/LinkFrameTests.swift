@@ -285,7 +285,7 @@ struct LinkFrameTests {
         hello.failoverRecord = LinkHello.FailoverRecord(epoch: 8, batch: 300, mayBeStale: via == nil)
         var buffer = ByteBuffer()
         LinkFrame.hello(hello).encode(into: &buffer)
-        // Earlier releases read a name here and ignore the remaining bytes.
+        // Earlier releases read a relay's name after the target's, and ignore the remaining bytes.
         let carrier = via == nil ? "01 61" : "01 64"
         let mayBeStale = via == nil ? "01" : "00"
         let failoverRecord = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(mayBeStale)"

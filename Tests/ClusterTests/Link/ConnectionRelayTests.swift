@@ -38,7 +38,7 @@ struct ConnectionRelayTests {
     @Test("relaying skips only the connection announcements that the peer has confirmed", arguments: [1, 2, 7])
     func interleavedSources(runLength: UInt64) {
         var log = ConnectionLog()
-        // Node 0 stands for this node, node 1 is covered, and node 2 is not.
+        // Node 0 stands for this node. The peer has confirmed the announcements of node 1, but not those of node 2.
         func node(of client: UInt64) -> UInt64 { [1, 2, 1, 0, 2][Int(client / runLength % 5)] }
         for client: UInt64 in 1...100 {
             let source = node(of: client) == 0 ? nil : ConnectionPosition(node: node(of: client), serial: 5)

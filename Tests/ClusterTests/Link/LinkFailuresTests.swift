@@ -5,7 +5,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// The counters of failed links, and the totals of all links.
+/// Tests the counters of link failures, and the totals over all links.
 @Suite("Counters of links", .serialized)
 struct LinkFailuresTests {
     private func counters(_ node: RunningNode) async throws -> [String: UInt64] {

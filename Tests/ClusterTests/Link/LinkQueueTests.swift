@@ -191,13 +191,14 @@ struct LinkQueueTests {
         #expect(receiver.onHello(stream: 1) == nil)
     }
 
-    @Test("share group messages are removed from an absent peer's queue without changing the sequence numbers")
+    @Test("share group messages are removed from an unreachable peer's queue without changing the sequence numbers")
     func shares() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()
         _ = receiver.onHello(stream: 1)
         try receiver.onPosition(nextSequence: try sender.onConnected(peerSequence: 0))
-        /// Creates records, two thirds of them for a share group. `taken` holds the group's records with these QoS.
+        /// Creates records, two thirds of them for a share group. `taken` holds those group records whose QoS is in
+        /// `qos`.
         func records(_ numbers: ClosedRange<UInt8>, taken qos: Set<UInt8>) -> (all: ByteBuffer, taken: ByteBuffer) {
             var all = ByteBuffer()
             var taken = ByteBuffer()
@@ -328,7 +329,7 @@ struct LinkQueueTests {
         #expect(sender.bytes == 0 && sender.messages == 0)
     }
 
-    @Test("when a peer becomes absent, its link queue replaces transient control messages with placeholders")
+    @Test("when a peer is declared dead, its link queue replaces transient control messages with placeholders")
     func lasts() throws {
         var sender = LinkSender(stream: 1)
         _ = try sender.onConnected(peerSequence: 0)

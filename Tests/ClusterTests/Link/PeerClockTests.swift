@@ -65,7 +65,7 @@ struct PeerClockTests {
     }
 }
 
-/// Messages that expire, between nodes whose clocks show different times.
+/// Tests message expiry between nodes whose clocks show different times.
 @Suite("Expiry over links")
 struct LinkExpiryTests {
     private static let day: UInt64 = 86_400_000

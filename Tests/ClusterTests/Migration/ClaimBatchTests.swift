@@ -14,7 +14,7 @@ struct ClaimBatchTests {
         MigrationMessage.Claim(number: number, epoch: 7, discards: true, clientID: clientID, userName: nil)
     }
 
-    @Test("links recognize batches of claims and of their responses")
+    @Test("a link recognizes batches of session claims and responses, and does not mistake a single claim for one")
     func kinds() {
         let messages: [MigrationMessage] = [.claims([self.claim(1)]), .noSessions(claims: [1]), .claim(self.claim(1))]
         let areBatches = messages.map { RecordBatch(control: $0.encode()).isClaimBatch }

@@ -328,14 +328,14 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a source does not take a session back from a destination that was absent, unless that node has restarted",
+        "a migration's source takes a session back from a briefly unreachable destination only if it has restarted",
         arguments: [true, false]
     )
     func waitsForReplicaNode(isSameProcess: Bool) throws {
         var core = self.core("a", knowing: ["b"], takesBack: false)
         let key = ClaimKey(destination: "b", number: 5)
         _ = self.send(&core, key)
-        // In the second round the process is the same as in the first, but still not the one that claimed.
+        // In the second round the process has not changed again, but after a restart it is still not the claimant.
         for _ in 0..<2 {
             _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
             _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
@@ -496,7 +496,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migration pauses a lagging peer at most once for an unresponsive source, and never for an absent one")
+    @Test("a migration pauses a lagging peer at most once for an unresponsive source, and never for a dead one")
     func waitsOnce() throws {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)
@@ -549,7 +549,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migration's source applies a peer's marker again when that peer returns after an absence")
+    @Test("a migration's source applies a peer's marker again when that peer returns after being declared dead")
     func markersAgain() {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(destination: "b", number: 5)

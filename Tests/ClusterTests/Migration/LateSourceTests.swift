@@ -9,7 +9,7 @@ import Testing
 struct LateSourceTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    /// Node `b` claims a session from `a` and `c`.
+    /// Returns the core of node `b`, which has sent a claim for a session to `a` and `c`.
     private func claiming() -> (core: MigrationCore, number: UInt64) {
         var core = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] { _ = core.onLinkUp(peer, now: self.now) }

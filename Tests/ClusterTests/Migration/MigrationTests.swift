@@ -23,7 +23,8 @@ struct MigrationTests {
     private final class Load: Sendable {
         let isOver = Mutex(false)
 
-        /// Publishes rising numbers at QoS 1 and 2 to three topics until it is stopped, and returns how many.
+        /// Publishes increasing numbers at QoS 1 and 2 to three topics until `isOver` is set, and returns how many
+        /// numbers it has published.
         func publish(_ index: Int, by publisher: AcknowledgingClient) async -> Int {
             var number = 0
             while !self.isOver.withLock({ $0 }) {
@@ -186,7 +187,7 @@ struct MigrationTests {
         #expect(try await eventually { await nodes[0].broker.offlineSessions().count == 1 })
         let gate = DispatchSemaphore(value: 0)
         nodes[1].broker.linkLoop.execute { gate.wait() }
-        // The first offer has timed out by then.
+        // Node b stays blocked until the first offer has timed out.
         let busyTime = MigrationCore.Settings().offerTimeout + .milliseconds(500)
         nodes[0].broker.linkLoop.scheduleTask(in: busyTime) { gate.signal() }
         let (all, left) = await nodes[0].cluster.handOffSessions(to: ["b"], within: .seconds(30))

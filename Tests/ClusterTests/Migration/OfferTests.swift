@@ -27,7 +27,7 @@ struct OfferTests {
         return offered
     }
 
-    /// The peer claims a session and stores it.
+    /// Simulates a peer that claims a session and stores it.
     private func take(
         _ client: String,
         number: UInt64,
@@ -38,7 +38,7 @@ struct OfferTests {
             + core.onMessage(.taken(claim: number, laggingPeers: []), from: peer, now: self.now)
     }
 
-    /// The peer claims a session, and has not stored it yet.
+    /// Simulates a peer that claims a session and receives it, but has not stored it yet.
     private func send(
         _ client: String,
         number: UInt64,
@@ -61,7 +61,7 @@ struct OfferTests {
         return actions + core.onCaptured(key, ByteBuffer(integer: 1 as UInt8), now: self.now)
     }
 
-    /// A client connects to b.
+    /// Simulates the claim that `b` sends when a client connects to it.
     @discardableResult
     private func connect(
         _ client: String,

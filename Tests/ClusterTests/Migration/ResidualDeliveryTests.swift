@@ -29,7 +29,7 @@ struct ResidualDeliveryTests {
         #expect(hasFailed(at: 0, .unlinked))
     }
 
-    /// Node `b` has claimed a session from `a`, while `x` is unreachable.
+    /// Returns the core of node `b`, which has claimed a session from `a` while `x` is unreachable.
     private func destination(hasAllSubscriptions isLast: Bool) -> (MigrationCore, UInt64) {
         var core = MigrationCore(name: "b", epoch: 0)
         core.keepsResidualQueues = true

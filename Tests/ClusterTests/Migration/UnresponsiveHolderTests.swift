@@ -23,7 +23,7 @@ struct UnresponsiveHolderTests {
         return core
     }
 
-    /// A client that has no session here connects to a peer.
+    /// Simulates the claim that a peer sends when a client without a session on this node connects to that peer.
     private func visit(_ client: String, _ peer: String, epoch: UInt64, core: inout MigrationCore) {
         let claim = MigrationMessage.Claim(
             number: epoch,
@@ -37,7 +37,7 @@ struct UnresponsiveHolderTests {
         _ = core.onFenced(key, .none, now: self.start)
     }
 
-    /// The client connects, and all nodes except `a` respond that they have no session.
+    /// Connects a client, and lets all nodes except `a` respond that they have no session for it.
     private func connect(
         _ client: String = "s",
         discards: Bool = false,
@@ -232,7 +232,7 @@ struct UnresponsiveHolderTests {
         for index in 900..<1_000 { #expect(locationTable.holders(of: "t\(index)")?.last == "a") }
         locationTable.forget("t999", upTo: 1)
         #expect(locationTable.holders(of: "t999") == nil)
-        // The client has moved on while its session was migrating here.
+        // The client has connected to another node while its session was migrating to this one.
         locationTable.note("t998", at: "b", epoch: 3)
         locationTable.forget("t998", upTo: 2)
         #expect(locationTable.holders(of: "t998") == .init(last: "b", epoch: 3, previous: nil))

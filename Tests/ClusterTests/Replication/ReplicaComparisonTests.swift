@@ -209,7 +209,7 @@ struct ReplicaComparisonTests {
                 try Self.page(all, isLast: true), try Self.page(all), try Self.page(Array(all[..<2])),
                 try Self.page(Array(all[1...2]), after: all[0].key),
                 try Self.page(Array(all[2...]), after: all[1].key, isLast: true),
-                // The start key was the last one, or has been deleted since.
+                // In the next two pages, the start key is the table's last key, or a key that has been deleted since.
                 try Self.page([], after: all[3].key, isLast: true),
                 try Self.page(Array(all[2...]), after: Self.receipt(5).key, isLast: true),
                 try Self.page([], of: .messages, isLast: true),

@@ -87,7 +87,7 @@ struct ReplicaPlacementTests {
         choice.onMembers(all, now: Self.start)
         choice.onTime(Self.start + .seconds(29))
         #expect(choice.chosen == [ranking[1]])
-        // The better member was briefly absent, so the 30 seconds start again.
+        // The better member was briefly unreachable, so the 30 seconds start again.
         choice.onMembers(worse, now: Self.start + .seconds(29))
         choice.onMembers(all, now: Self.start + .seconds(29))
         choice.onTime(Self.start + .seconds(58))

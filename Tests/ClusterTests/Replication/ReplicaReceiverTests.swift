@@ -147,7 +147,7 @@ struct ReplicaReceiverTests {
         #expect(batch.isFirst)
     }
 
-    @Test("a dismissal from the primary deletes the replica")
+    @Test("a replica node deletes its replica when the primary says that it is no longer needed")
     func dismissal() throws {
         var receiver = Self.following
         #expect(try receiver.onMessage(.dismissal) == .delete(nil))

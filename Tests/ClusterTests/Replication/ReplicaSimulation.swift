@@ -18,7 +18,7 @@ struct ReplicaSimulation {
     private struct Node {
         var receiver = ReplicaReceiver(epoch: 1)
         var replica = ModelStore()
-        /// How far the replica has come.
+        /// The position of the last batch that was applied to the replica.
         var position: ReplicaPosition?
         /// The operations that the store has not yet run.
         var pending: [Job] = []

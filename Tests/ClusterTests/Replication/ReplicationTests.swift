@@ -160,11 +160,12 @@ struct ReplicationTests {
                 return replicaNode.state.value.failover.hostedReplicas?.replicatedPrimaries.map(\.name) ?? []
             }.get()
         }
-        // The node is still the replica node.
+        // The report is ignored, because this node is still the primary's replica node.
         #expect(try await report(batch) == ["a"])
         if isConnected {
-            // A later process that started empty says nothing about this replica. One that resumed the same storage
-            // does, even if the previous process still appears to be connected, as after a power loss.
+            // A report from a later process that started empty says nothing about this replica. A report from one that
+            // resumed the same storage does, even if the previous process still appears to be connected, as after a
+            // power loss.
             #expect(try await report(batch, later: 1) == ["a"])
             #expect(
                 try await eventually {

@@ -86,7 +86,7 @@ final class AcknowledgingClient: Sendable {
 
     /// - Parameters:
     ///   - earlier: the client's earlier connection, whose session this one continues.
-    ///   - isClean: whether it discards its session, and leaves none behind.
+    ///   - isClean: whether to set Clean Session, which discards any earlier session and leaves none behind.
     static func connect(
         to address: SocketAddress,
         name: String,

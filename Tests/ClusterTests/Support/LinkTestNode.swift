@@ -9,7 +9,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// A node that has only links. It records the calls that they would make to a broker.
+/// A node that has links but no broker. It records the calls that the links would make to a broker.
 ///
 /// Everything but `state` is owned by its link loop.
 final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {

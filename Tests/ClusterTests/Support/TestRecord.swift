@@ -9,7 +9,7 @@ var fuzzInputs: Int {
     Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(4_000, full: 20_000))
 }
 
-/// Message records as the broker makes them.
+/// Creates and reads message records in the broker's format.
 enum TestRecord {
     /// Appends one record with its length prefix.
     static func append(
@@ -36,12 +36,12 @@ enum TestRecord {
         buffer.writeBuffer(&record)
     }
 
-    /// A record with topic "t" whose payload is a number.
+    /// Appends a record with topic "t" whose payload is a number.
     static func append(number: UInt64, qos: UInt8, to buffer: inout ByteBuffer) {
         Self.append(qos: qos, payload: withUnsafeBytes(of: number.bigEndian, Array.init), to: &buffer)
     }
 
-    /// The numbers in a batch of such records, with their QoS.
+    /// The numbers and QoS of a batch's records, which must have been created by `append(number:qos:to:)`.
     static func numbers(in batch: RecordBatch) -> [(number: UInt64, qos: UInt8)] {
         var records = batch.records
         var numbers: [(UInt64, UInt8)] = []

@@ -5,7 +5,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Origin-owned tables")
+@Suite("Subscription tables and their replicas on peers")
 struct TableTests {
     private func change(_ filter: String, _ qos: UInt8?) -> TableChange {
         TableChange(filter: Array(filter.utf8), interest: qos)
@@ -13,7 +13,7 @@ struct TableTests {
 
     @Test("a table's digest depends on its entries, but not on the order of changes")
     func digests() {
-        // FNV-1a over "a" and 1, through the finaliser of MurmurHash3.
+        // An entry's hash is FNV-1a over its filter and interest, passed through the finalizer of MurmurHash3.
         #expect(TableDigest.hash(filter: [0x61], interest: 1) != TableDigest.hash(filter: [0x61], interest: 2))
         var one = OwnTable()
         var other = OwnTable()

@@ -11,7 +11,7 @@ struct CorrectionTests {
         try #require(NodeAddress(bytes: [10, 0, 0, UInt8(index)], port: 7_946))
     }
 
-    /// A node of incarnation 100 that knows members p1…, each of incarnation 5.
+    /// Returns a node with incarnation 100 that knows the members p1, p2 and so on, each with incarnation 5.
     private static func core(peers: Int) throws -> GossipCore {
         let settings = GossipCore.Settings(
             name: "me",
@@ -78,7 +78,7 @@ struct CorrectionTests {
         #expect(directives.isEmpty)
     }
 
-    @Test("at most 32 corrections a second are sent, however many accusations arrive")
+    @Test("a node corrects at most 32 outdated accusations a second, however many arrive")
     func bounded() throws {
         var core = try Self.core(peers: 3)
         let accusation = GossipMessage.suspect(Accusation(incarnation: 99, node: "me", from: "p2"))

@@ -172,7 +172,7 @@ struct HostilePacketTests {
         for (index, name) in names.enumerated() {
             _ = core.onPacket(Self.alive(name, "10.0.0.\(index + 2)"), from: Self.outsider, now: Self.start)
         }
-        // This gives the largest accepted metadata, 512 bytes.
+        // A note of this length makes the metadata 512 bytes, the most that is accepted.
         let note = String(repeating: "x", count: 499)
         for number in 0..<8_000 {
             let host = "10.7.\(number >> 8).\(number & 255)"
@@ -199,7 +199,7 @@ struct HostilePacketTests {
             _ = core.onPacket(Self.alive("fake\(number)", "10.7.0.\(number)"), from: Self.outsider, now: now)
             Self.bury("fake\(number)", &core)
         }
-        // A round of probes drops the oldest beyond the limit.
+        // A round of probes evicts the oldest dead members beyond `deadMax`.
         for _ in 0..<200 { _ = core.onTimer(now: core.nextDeadline) }
         #expect(core.members.count <= 8 + 1)
         #expect(core.members.contains { $0.name == "real" })

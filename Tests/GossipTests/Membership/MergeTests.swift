@@ -3,7 +3,8 @@ import Testing
 
 @testable import Gossip
 
-/// The merging rules, one row each: the state before, the message, and the state after.
+/// Tests the rules for merging gossip into the member table. Each row has the state before, a message, and the state
+/// after.
 @Suite("Merging rules")
 struct MergeTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
@@ -43,7 +44,7 @@ struct MergeTests {
         )
     }
 
-    /// Feeds messages, each in a packet of its own, and returns the last one's directives.
+    /// Delivers each message to the core in its own packet, and returns the directives for the last one.
     private static func feed(_ core: inout GossipCore, _ messages: [GossipMessage]) -> [Directive] {
         var last: [Directive] = []
         for (index, message) in messages.enumerated() {
@@ -259,7 +260,7 @@ struct MergeTests {
         #expect(core.members[1].state == .alive)
     }
 
-    @Test("a dead entry in a push/pull exchange only starts a suspicion")
+    @Test("a push/pull exchange that lists a live member as dead only makes that member suspect")
     func deadInTable() {
         var core = Self.core()
         _ = Self.feed(&core, [Self.alive(5)])

@@ -19,7 +19,7 @@ struct StatisticsTests {
             expected[name] = child.value as? Int
         }
         #expect(expected.removeValue(forKey: "health-score") == statistics.healthScore)
-        // The released name of this counter differs from its property's.
+        // This counter was released under a name that differs from its property's name.
         let publicAddresses = expected.removeValue(forKey: "public-addresses-dropped")
         expected["strangers-dropped"] = publicAddresses
         #expect(expected.count > 20)

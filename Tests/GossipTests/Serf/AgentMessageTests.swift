@@ -45,7 +45,7 @@ private struct Neighbour {
 
     static func address(_ number: UInt8) -> NodeAddress { NodeAddress(bytes: [127, 0, 98, number], port: 7_946)! }
 
-    /// - Parameter agents: the numbers of the agents that it knows: s1 is at 127.0.98.1.
+    /// - Parameter agents: the numbers of the agents that the node knows. Agent 1 is named s1 and is at 127.0.98.1.
     init(_ name: String = "s3", at number: UInt8 = 3, agents: [UInt8] = [1, 2], hasKeys: Bool = false) {
         self.core = GossipCore(
             .init(
@@ -124,7 +124,7 @@ struct AgentIntentTests {
         arguments: [[1, 4], [1, 2]]
     )
     func prune(agents: [UInt8]) {
-        // This holds even if the node does not know the member, because agents may remember it for longer.
+        // The intent is forwarded even if the node does not know the member, because agents may remember it for longer.
         var node = Neighbour(agents: agents)
         let sent = node.hear(Captured.prune)
         #expect(Set(sent.map(\.hex)) == [Captured.prune])
@@ -171,7 +171,7 @@ struct AgentIntentTests {
 
 @Suite("Two nodes with the same name")
 struct AgentConflictTests {
-    @Test("a conflict query from the holder or the claimant gets the same response as from a Serf agent")
+    @Test("a name conflict query from the name's holder or claimant gets the same response as from a Serf agent")
     func responses() {
         var node = Neighbour()
         let holder = node.hear(Captured.holderQuery).filter { $0.hex.hasPrefix("05") }

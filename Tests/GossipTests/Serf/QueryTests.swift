@@ -35,7 +35,7 @@ struct QueryTests {
         return core
     }
 
-    /// Feeds a message, and waits for the round of gossip that follows.
+    /// Delivers a message to the core, and runs the gossip round that follows.
     private static func feed(
         _ core: inout GossipCore,
         _ message: GossipMessage,
@@ -47,7 +47,7 @@ struct QueryTests {
             + core.onTimer(now: now + GossipProfile.roundIntervalMin)
     }
 
-    /// The user messages that are sent, and where to.
+    /// The payloads and destinations of the user messages that the directives send.
     private static func sent(_ directives: [Directive]) -> [(payload: [UInt8], to: NodeAddress)] {
         directives.flatMap { directive -> [(payload: [UInt8], to: NodeAddress)] in
             guard case .send(let bytes, let target) = directive, let packet = try? PacketCodec.decode(bytes) else {

@@ -2,7 +2,7 @@ import Testing
 
 @testable import Gossip
 
-/// What agents of Debian's Serf 0.9.4 wrote to each other for `serf keys`, decrypted.
+/// The decrypted messages that agents of Debian's Serf 0.9.4 exchanged for `serf keys`.
 enum CapturedKeys {
     static let old = KeyRing.Key(bytes: (0..<32).map { $0 })!
     static let new = KeyRing.Key(bytes: (100..<132).map { $0 })!

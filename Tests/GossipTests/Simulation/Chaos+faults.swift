@@ -2,7 +2,7 @@ import NIOCore
 
 @testable import Gossip
 
-/// The random faults.
+/// Injects the random faults.
 extension Chaos {
     private enum Fault: CaseIterable {
         case crash, kill, restart, restartElsewhere, leave, new, flap

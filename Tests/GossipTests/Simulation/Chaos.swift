@@ -35,7 +35,7 @@ final class Chaos {
     var partitions: [Int: (NodeAddress, NodeAddress) -> Bool] = [:]
     var lastPartition = 0
     var lastIndex = 0
-    /// Whether the faults have ended. Faults in progress stop too.
+    /// Whether the faults have ended. Setting it also stops a node that is restarting repeatedly.
     var isFaultFree = false
     var brokenRule: String?
     private(set) var settledAfter: TimeAmount?
@@ -134,8 +134,8 @@ final class Chaos {
                 ("names to probe", core.probeList.names.count, core.peers.count),
                 ("broadcasts", core.queue.count, 2 * names),
                 // There is one stream for each probe, and one exchange for each member that has responded to a rejoin
-                // probe. The constant covers the exchanges and rejoin probes that their timeouts and intervals let
-                // overlap.
+                // probe. The constant covers the periodic exchanges and rejoin probes that can be open at once, given
+                // their timeouts and intervals.
                 ("streams", core.streams.count, core.probes.count + core.seeds.count + names + 26),
                 ("open streams", life.node.openStreams.count, core.streams.count),
             ]

@@ -7,7 +7,7 @@ import Testing
 /// the seed that reproduces it.
 @Suite("Clusters under random faults", .ownThread)
 struct ChaosTests {
-    @Test("tables stay bounded during random faults, and all live nodes converge afterwards")
+    @Test("gossip state stays bounded during random faults, and all live nodes agree on the membership afterwards")
     func chaos() {
         var slowest = (seconds: 0.0, seed: UInt64(0))
         for seed in Seeds.first(12) {

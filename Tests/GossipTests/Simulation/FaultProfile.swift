@@ -40,6 +40,6 @@ struct SimulatedStream {
     let initiator: Simulation.Node
     let target: NodeAddress
     let message: GossipMessage
-    /// When the initiator gives up.
+    /// The time at which the initiator gives up.
     let end: NIODeadline
 }

@@ -88,7 +88,7 @@ struct FaultTests {
         }
     }
 
-    @Test("a partition heals just as quickly when most members never return")
+    @Test("a partition between two survivors heals within two seconds, even if 38 other members are dead")
     func partitionAmongTheLost() {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
@@ -233,7 +233,7 @@ struct FaultTests {
             )
             #expect(isKnown, "\(Seeds.replay(seed))")
             #expect(absent.count { $0.isFailed("n2") } == 0, "\(Seeds.replay(seed))")
-            // Sometimes a push/pull exchange comes first.
+            // Sometimes a push/pull exchange reports the leave before the node suspects the member.
             let suspected = absent.time(of: { $0.isSuspected("n2") }, after: healed)
             guard let suspected, let left = absent.time(of: { $0.isLeft("n2") }, after: healed) else { continue }
             suspicions += 1

@@ -21,7 +21,8 @@ struct GossipTable {
         var text: String { "\(self.percentile(0.5)) / \(self.percentile(0.99))" }
     }
 
-    /// The lengths of a starved node's stalls, in milliseconds: shorter than detection takes, and often longer.
+    /// Two ranges for the length of a starved node's stalls, in milliseconds. Stalls in the first are shorter than
+    /// failure detection takes, and those in the second are often longer.
     static let stalls: [ClosedRange<Int64>] = [100...2_000, 200...4_000]
 
     /// How long a starved node runs between stalls, in milliseconds.
@@ -97,7 +98,7 @@ struct GossipTable {
         return (Double(deaths.count) / self.nodeHours, load)
     }
 
-    /// Datagrams that a node sends in a second.
+    /// The datagrams and bytes that one node sends per second.
     struct Load {
         let packets: Double
         let bytes: Double

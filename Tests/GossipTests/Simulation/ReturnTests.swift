@@ -57,7 +57,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "a restarted first node is found even if its clock was set back or repeats an earlier time",
+        "a first node that restarts without seeds is found even if its boot epoch has not increased",
         arguments: [0, 1, 2]
     )
     func clockSetBack(epoch: UInt64) {

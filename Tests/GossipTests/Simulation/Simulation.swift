@@ -123,8 +123,8 @@ final class Simulation {
         return self.run(until: { self.isConverged }, every: .milliseconds(20), atMost: .seconds(20))
     }
 
-    /// Creates a cluster that has already converged and has nothing to broadcast. Joining costs the square of the size,
-    /// which is too slow for large clusters in tests that are not about joining.
+    /// Creates a cluster that has already converged and has nothing to broadcast. The cost of joining grows with the
+    /// square of the cluster's size, which is too slow for large clusters in tests that are not about joining.
     func settledCluster(_ count: Int, profile: GossipProfile = .lan) {
         for index in 1...count { self.add("n\(index)", at: index, profile: profile) }
         let peers = self.nodes.compactMap { node in
@@ -155,7 +155,7 @@ final class Simulation {
         self.drive(node) { $0.leave(now: $1) }
     }
 
-    /// The process does not run for a while.
+    /// Stalls the node's process for the given time.
     func pause(_ node: Node, for amount: TimeAmount) {
         let end = max(self.now + amount, node.pausedUntil ?? self.now)
         node.pausedUntil = end
@@ -225,7 +225,7 @@ final class Simulation {
         }
     }
 
-    /// Calls an entry point of a node's core and carries out what it asks for.
+    /// Calls an entry point of a node's core, and executes the directives that it returns.
     func drive(_ node: Node, _ body: (inout GossipCore, NIODeadline) -> [Directive]) {
         for directive in body(&node.core, self.now) { self.execute(directive, node) }
         self.plan(node)

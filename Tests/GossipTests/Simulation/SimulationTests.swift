@@ -225,7 +225,7 @@ struct SimulationTests {
         #expect(here.trace.count > 30)
         #expect(Self.log(seed: 42) == here)
         #expect(Self.log(seed: 43).digest != here.digest)
-        // Dictionaries have another order in each process; nothing may depend on it.
+        // Dictionary order differs from process to process, and the simulation must not depend on it.
         let child = await #expect(processExitsWith: .success, observing: [\.standardErrorContent]) {
             let there = SimulationTests.log(seed: 42)
             TestEnvironment.say(there.trace.joined(separator: "\n") + "\n\(there.digest)")

@@ -4,7 +4,7 @@ import Testing
 @testable import Gossip
 
 /// Checks that simulated TCP behaves like real sockets. Every packet takes 10 ms. The two nodes do not know each other,
-/// and the second opens a stream to the first at the start.
+/// and each test begins with the initiator opening a stream to the acceptor.
 @Suite("Simulated streams", .ownThread)
 struct StreamTests {
     private let simulation = Simulation(seed: 1)
@@ -52,7 +52,7 @@ struct StreamTests {
     }
 
     @Test(
-        "a lost connection attempt is repeated after 1, 3 and 7 s, until the initiator gives up",
+        "a simulated stream repeats a lost connection attempt with backoff, until the initiator gives up",
         arguments: [2_000, 4_000]
     )
     func lostOpening(healed: Int64) {

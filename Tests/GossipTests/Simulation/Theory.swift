@@ -37,8 +37,8 @@ struct Theory {
     }
 
     /// The time from a host's failure until the last member declares it dead. It covers the wait for a probe, the
-    /// probe, the minimum suspicion timeout (which a second accuser brings about), and the dissemination of both the
-    /// suspicion and the death.
+    /// probe, the minimum suspicion timeout (which applies once a second accuser confirms), and the dissemination of
+    /// both the suspicion and the death.
     var detection: TimeAmount {
         self.profile.probeInterval.scaled(Double(self.roundsToFirstProbe + 1)) + self.suspicionMin
             + self.dissemination + self.dissemination

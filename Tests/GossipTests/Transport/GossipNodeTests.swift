@@ -81,7 +81,7 @@ struct GossipNodeTests {
         for node in nodes { await node.node.shutdown() }
     }
 
-    @Test("a restart at another address replaces the old entry before it could be declared dead")
+    @Test("a node that restarts at another address replaces its old member entry without being declared dead")
     func restart() async throws {
         let nodes = try await self.startCluster(3, profile: .wan)
         await nodes[2].node.shutdown()

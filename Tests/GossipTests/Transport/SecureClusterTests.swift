@@ -92,7 +92,7 @@ struct SecureClusterTests {
         var generator = SplitMix64(seed: 1)
         try await send(ping)
         try await eventually("counted") { await node.node.statistics().plaintextDropped == 1 }
-        // One nonce in fifteen makes an encrypted packet look like plaintext, and it would be counted as that.
+        // One nonce in fifteen makes an encrypted packet look like plaintext, which would increment the wrong counter.
         var foreign: [UInt8]
         repeat {
             foreign = Sealing(ring: try Self.ring(2)).seal(packet: ping, using: &generator)
@@ -166,7 +166,7 @@ struct SecureClusterTests {
     }
 }
 
-/// Set once, from any thread.
+/// A flag that any thread can set, and that is never cleared.
 private final class Flag: Sendable {
     private let value = Atomic(false)
     var isSet: Bool { self.value.load(ordering: .acquiring) }

@@ -107,7 +107,7 @@ final class SerfAgent {
         try self.process.run()
     }
 
-    /// Runs one of the commands against the agent and returns what it prints.
+    /// Runs a `serf` subcommand against the agent, and returns its output.
     func command(_ name: String, _ arguments: String...) throws -> String {
         let command = Process()
         let output = Pipe()
@@ -121,7 +121,7 @@ final class SerfAgent {
         return String(decoding: data, as: UTF8.self)
     }
 
-    /// Name → status and tags, from the table of `serf members`.
+    /// The status and tags of each member by name, parsed from the output of `serf members`.
     func members() throws -> [String: (status: String, tags: String)] {
         var members: [String: (status: String, tags: String)] = [:]
         for line in try self.command("members").split(separator: "\n") {

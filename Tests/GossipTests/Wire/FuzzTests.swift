@@ -4,7 +4,7 @@ import Testing
 
 @testable import Gossip
 
-/// Decoders given garbage: they may only return or throw, within their limits.
+/// Feeds garbage to the decoders, which must return or throw without crashing or exceeding their limits.
 @Suite("Bad input", .ownThread)
 struct FuzzTests {
     /// The number of inputs for each random test. `DUNLIN_FUZZ_INPUTS` overrides it.
@@ -12,7 +12,7 @@ struct FuzzTests {
 
     private static func decodeStream(_ bytes: [UInt8]) -> GossipMessage? {
         var decoder = StreamDecoder()
-        // Anything but a crash is right here.
+        // Any result or error is acceptable here. Only a crash is a failure.
         return try? decoder.receive(bytes)
     }
 
@@ -92,7 +92,7 @@ struct FuzzTests {
 
     @Test("a gossip packet that decompresses too far or nests too deeply is refused")
     func bomb() throws {
-        // A run of one byte is LZW's best case: 4 KiB of codes make megabytes.
+        // A run of one byte is LZW's best case, in which 4 KiB of codes expand to megabytes.
         let bomb = Self.compressedRun(codes: 3_800)
         #expect(throws: WireError.limitExceeded(.decompressedBytes)) {
             try PacketCodec.decode(bomb, limits: WireLimits(decompressedBytes: 100_000))
@@ -140,7 +140,7 @@ struct FuzzTests {
         #expect(try PacketCodec.decode(packet).messages.count == count)
     }
 
-    /// A compress message whose content is a long run, by codes that each refer to the one just defined.
+    /// A compressed message that expands to a long run of one byte, because each code refers to the one just defined.
     private static func compressedRun(codes: Int) -> [UInt8] {
         var bits: [UInt8] = []
         var window = 0

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Gossip
 
-/// The packets captured from programs on memberlist and from Serf agents (Fixtures/golden.json).
+/// A packet captured from a program that uses memberlist, or from a Serf agent (Fixtures/golden.json).
 struct GoldenPacket: Sendable, CustomTestStringConvertible {
     let id: String
     let isStream: Bool
@@ -12,12 +12,12 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
     let isLabelled: Bool
     /// The label and the key that the capture was made with.
     let sealing: Sealing
-    /// Whether the acceptor of the stream wrote it.
+    /// Whether the acceptor of a stream sent this packet.
     let isResponse: Bool
     /// The plaintext of an encrypted capture, and its nonce.
     let plainHex: String?
     let nonce: [UInt8]
-    /// The leaves of the capture's own decoding: messages with their bodies, as JSON text with sorted keys.
+    /// The innermost messages of the decoding that was recorded with the capture, each as text with sorted fields.
     let expected: [String]
     /// Whether a layer is compressed, in which case Dunlin's encoder produces different bytes.
     let isCompressed: Bool
@@ -87,7 +87,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
         switch name {
         case "user":
             var payload = leaf["payload"] as? String ?? ""
-            // The compressed stream's payload is given with its header.
+            // The fixture records a compressed stream's payload together with its header, which is removed here.
             let header = "81aa557365724d73674c656e"
             if isStream, payload.hasPrefix(header) { payload = String(payload.dropFirst(header.count + 2)) }
             fields["payload"] = payload
@@ -116,7 +116,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
 }
 
 extension GossipMessage {
-    /// The same form as `GoldenPacket.expected`.
+    /// The message as text, in the format of `GoldenPacket.expected`.
     var canonical: String {
         switch self {
         case .ping(let ping):

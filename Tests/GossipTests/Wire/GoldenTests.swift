@@ -55,7 +55,7 @@ struct GoldenTests {
         #expect(message.encoded().hex == packet.innerHex.first ?? packet.bytes.hex)
     }
 
-    // MARK: Under a key or a label
+    // MARK: Encrypted and labelled packets
 
     @Test(
         "each captured encrypted or labelled datagram decodes to its expected messages",
@@ -106,7 +106,7 @@ struct GoldenTests {
         arguments: GoldenPacket.wrapped
     )
     func refused(packet: GoldenPacket) {
-        // The response to a labelled stream has no label of its own, and is read like any other.
+        // The response to a labelled stream has no label of its own, so it is refused as encrypted.
         let expected: WireError = packet.isLabelled ? .labelled : .encrypted
         if packet.isStream {
             #expect(throws: expected) {

@@ -4,8 +4,8 @@ import Testing
 
 @testable import Gossip
 
-/// An input is one byte of flags, followed by a datagram or a stream. Decoded messages also go to a membership instance,
-/// which parses the Serf messages inside them.
+/// An input is one byte of flags, followed by a datagram or a stream. Decoded messages also go to a `GossipCore`, which
+/// parses the Serf messages inside them.
 @Suite("Fuzz target for gossip packets")
 struct GossipFuzzTarget: FuzzTarget {
     private static let streamFlag: UInt8 = 1
@@ -93,7 +93,7 @@ struct GossipFuzzTarget: FuzzTarget {
         return limits
     }
 
-    /// Each input gets a new instance, so that a failure can be replayed from that input alone.
+    /// Each input gets a new core, so that a failure can be replayed from that input alone.
     private static func withCore(_ body: (inout GossipCore, NIODeadline) -> Void) {
         let address = NodeAddress(bytes: [10, 77, 0, 9], port: 7_946)!
         let now = NIODeadline.uptimeNanoseconds(1)

@@ -10,18 +10,18 @@ struct ClusterLedger {
         var connection: Int
         var node: Int
         var epoch: UInt64
-        /// The index of that connection in the publisher's visits.
+        /// The index of the publisher's connection in its `visits`.
         var visit: Int
         var topic: String
         var payload: String
         var qos: QoS
         var sentAt: UInt64
-        /// When all links had last been up for a while since the node started; 0 if never.
+        /// The last time at which all links had been up for a while; 0 if that has not happened since the node started.
         var fullyLinkedAt: UInt64
         var acknowledgedAt: UInt64?
         /// How often its publisher has sent it.
         var transmissions: Int = 1
-        /// When it was first sent again to another process.
+        /// When the publisher first retransmitted the message to another process.
         var resentElsewhereAt: UInt64?
         var isWill = false
         var isRetained = false
@@ -41,8 +41,8 @@ struct ClusterLedger {
         var acknowledgedAt: UInt64?
         /// The boot epochs of the nodes that were linked to the client's node when SUBACK arrived.
         var linked: Set<UInt64> = []
-        /// The same nodes, if the session is persistent and all nodes have disks. The subscription then also outlasts
-        /// their restarts, and a new session that its client gets meanwhile.
+        /// The indexes of the nodes in `linked`, if the session is persistent and all nodes have disks. The
+        /// subscription then outlasts their restarts, and any new session that its client gets meanwhile.
         var informedNodes: Set<Int> = []
         var isUnsubscribed = false
 
@@ -68,17 +68,18 @@ struct ClusterLedger {
     struct Client {
         /// The number of sessions that the client has had.
         var generation = 0
-        /// When its latest session began.
+        /// When the client's latest session began.
         var generationAt: UInt64 = 0
-        /// When it was last seen with two sessions, or got a new one while the old one may still have existed.
+        /// When the client last had two sessions, or got a new one while the old one may still have existed.
         var splitAt: UInt64 = 0
-        /// One of its connections waited for CONNACK for as long as a node waits for an unresponsive peer.
+        /// Whether the client has ever waited for CONNACK for as long as a node waits for an unresponsive peer.
         var hasWaited = false
-        /// Its connection attempts, in order.
+        /// The client's connection attempts, in order.
         var visits: [Visit] = []
         var disconnectTimes: [UInt64] = []
         var received: [Receipt] = []
-        /// When it received deletions of retained messages, which have no payload to identify them. By topic.
+        /// When the client received deletions of retained messages, by topic. Deletions have no payload to identify
+        /// them.
         var deletions: [String: [UInt64]] = [:]
     }
 
@@ -88,7 +89,7 @@ struct ClusterLedger {
         var time: UInt64
         /// When CONNACK arrived.
         var connectedAt: UInt64?
-        /// The boot epochs of the node and of those that it could hear from at that time.
+        /// The boot epochs of the node and of the peers that it could hear from when CONNACK arrived.
         var reachable: [UInt64] = []
 
         var isConnected: Bool { self.connectedAt != nil }
@@ -161,13 +162,13 @@ struct ClusterLedger {
     var isScripted = false
     /// No node is declared dead in this run.
     var areAllNodesAlive = true
-    /// No fault excuses reordering. In a script, no cause excuses any other finding either.
+    /// If true, no fault excuses reordering. In a script, no cause excuses any other finding either.
     var reportsAllAnomalies = false
     /// Exempts the order of messages from `reportsAllAnomalies`.
     var allowsReordering = false
     /// The messages that a full queue was allowed to drop.
     var droppable: Set<Int> = []
-    /// Those of them that have not arrived.
+    /// The messages in `droppable` that have not arrived.
     var dropped: Set<Int> = []
     /// Clients that are owed messages from every node, even one that was never linked with their own.
     var owedByAllNodes: Set<Int> = []
@@ -304,7 +305,7 @@ struct ClusterLedger {
         }
     }
 
-    /// Whether the client's session may have been lost with a node since then. A stored session is not lost if its
+    /// Whether the client's session may have been lost with a node after `since`. A stored session is not lost if its
     /// client waits for the node to come back.
     func mayHaveEnded(_ client: Int, isPersistent: Bool, since: UInt64) -> Bool {
         if isPersistent, self.isReplicated(since: since) { return false }
@@ -357,7 +358,7 @@ struct ClusterLedger {
             && (visits[last].epoch == now.epoch || self.storing.contains(now.epoch))
     }
 
-    /// The nodes that have had the client's session since then, or may still have had it because a migration was in
+    /// The nodes that have had the client's session after `since`, or may still have had it because a migration was in
     /// progress.
     func holders(of client: Int, since: UInt64) -> Set<Int> {
         let visits = self.clients[client].visits
@@ -380,7 +381,7 @@ struct ClusterLedger {
         if self.owedByAllNodes.contains(subscription.client) || subscription.informedNodes.contains(message.node) {
             return true
         }
-        // A link that has not delivered the subscription by then has timed out.
+        // A link that has not delivered the subscription by `knownAt` has timed out.
         let knownAt =
             since + (subscription.mayBeUnconfirmed ? ClusterSimulation.discoveryTime + FaultHistory.second : 0)
         return subscription.linked.contains(message.epoch) || message.fullyLinkedAt > knownAt

@@ -55,14 +55,15 @@ extension ClusterSimulation {
         guard self.profile != .links else { return nil }
         let isSplit = self.ledger.isSplit(client, since: message.sentAt)
         guard self.hasFault(since: message.sentAt) else {
-            // Until two sessions are merged, both queue new messages. Without replicas these have no identities.
+            // Until two sessions are merged, both queue new messages. Without replicas, messages have no identities by
+            // which the merge could recognize duplicates.
             let mayBeMerging: Bool = self.faults.hasFault(since: message.sentAt - Self.discoveryTime)
             return !self.hasReplicas && isSplit && mayBeMerging ? .historyLost : nil
         }
         if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
         if message.isWill, !self.hasReplicas || !self.clients[client].isPersistent { return .willUnrecorded }
         if self.mayBePresumed(message) { return .acceptedLate }
-        // These scripts fail a node whose replica is in sync.
+        // Scripts that meet this condition fail only a node whose replica is in sync, so nothing excuses a duplicate.
         if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.isUnsure(since: message.sentAt) {
             return nil
         }
@@ -89,8 +90,9 @@ extension ClusterSimulation {
             || self.faults.exits.contains { [new.node, message.node].contains($0.node) && $0.time < second.time }
     }
 
-    /// Whether the client's previous, abandoned CONNECT may have claimed its session from a promoted replica. That node
-    /// publishes the will without proof that its connection has ended, and so with an identity of its own.
+    /// Whether the client's previous, abandoned CONNECT may have claimed its session from a promoted replica. The
+    /// claiming node then publishes the will without proof that the will's connection has ended, and so gives it a new
+    /// identity.
     private func mayBePresumed(_ will: ClusterLedger.Message) -> Bool {
         guard will.isWill, will.visit > 0, self.ledger.opened.contains(will.epoch) else { return false }
         let previous: ClusterLedger.Visit = self.ledger.clients[will.publisher].visits[will.visit - 1]
@@ -102,7 +104,8 @@ extension ClusterSimulation {
     func settlingTime(of client: Int) -> UInt64 {
         // The primary and the replica each finish one write and make another, and a write waits twice.
         let disks: Double = 8 * (self.nodes.map(\.diskDelayMaxMilliseconds).max() ?? 0)
-        // The PUBACK, the round trip of an earlier batch, the batch itself, and two waits for a full TCP window.
+        // The network delays are the PUBACK, the round trip of an earlier batch, the batch itself, and two waits for a
+        // full TCP window.
         let network: Double = 6 * self.network.delayMaxMilliseconds
         let milliseconds: Double = self.clients[client].pubAckDelayMilliseconds + network + disks
         // A loop may stall before and after the primary's wait, and at the replica.
@@ -220,7 +223,7 @@ extension ClusterLedger {
             && self.isSentAgainOnce(message)
     }
 
-    /// Whether the publisher has had the same session since, and has been to one other node only.
+    /// Whether the publisher has kept its session since it sent the message, and has tried at most one process since.
     private func isSentAgainOnce(_ message: Message) -> Bool {
         let publisher = self.clients[message.publisher]
         let later = publisher.visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch)

@@ -2,9 +2,9 @@ import Protocol
 
 /// Groups findings into incidents.
 ///
-/// One fault repeats or delays as many messages as happen to be in flight, so ceilings on messages would measure the
-/// traffic. They count incidents instead. An incident covers only the messages that were in flight or recently
-/// acknowledged, so that a queue that is delivered twice does not pass as one.
+/// One fault repeats or delays as many messages as happen to be in flight, so a ceiling on messages would measure the
+/// traffic. Ceilings therefore count incidents. An incident covers only the messages that were in flight or recently
+/// acknowledged, so that a queue that is delivered twice does not pass as one incident.
 extension ClusterSimulation {
     /// How long an acknowledgement may take to be stored and replicated.
     private static let recentTime: UInt64 = FaultHistory.second
@@ -21,7 +21,7 @@ extension ClusterSimulation {
     func scopeOfDuplicate(_ receipts: [GroupReceipt]) -> Finding.Scope {
         let (previous, last) = (receipts[receipts.count - 2], receipts[receipts.count - 1])
         let message = self.ledger.messages[last.receipt.message]
-        // Each transmission can arrive from two copies of a session, but not again and again.
+        // Each transmission can arrive twice, from two copies of a session, but no more often.
         let copies = receipts.count { $0.client == last.client && $0.receipt.visit == last.receipt.visit }
         guard copies <= 2 * message.transmissions,
             self.wasInFlight(message) || self.wasRecent(previous.receipt, of: previous.client)

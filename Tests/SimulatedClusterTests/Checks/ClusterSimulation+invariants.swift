@@ -29,7 +29,8 @@ extension ClusterSimulation {
 
 private final class InvariantChecker {
     private let bytes = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<MigrationCore>.size, alignment: 8)
-    /// The core that `bytes` was copied from. It shares its collections, so changing one changes the original's bytes.
+    /// The core that `bytes` was copied from. Keeping it shares its collections with the live core, so that any change
+    /// to a collection copies it and thereby changes the live core's bytes.
     private var checked: MigrationCore?
     private var recheckAt: UInt64 = 0
 

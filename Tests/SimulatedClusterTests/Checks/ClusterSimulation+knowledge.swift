@@ -37,13 +37,14 @@ extension ClusterSimulation {
         self.living.filter { $0 === node || self.hasWorkingLink($0, node) }.map(\.epoch)
     }
 
-    /// Whether a fault explains why some session may have no replica now. The brokers' status can only rule that out.
+    /// Whether some session may have no replica now. An injected fault must explain that: the status that the brokers
+    /// report can only make the result false.
     var mayLackReplica: Bool {
         let since: UInt64 = max(self.startedAt, self.time.now - Self.failoverTime)
         let isExplained: Bool =
             !self.network.unresponsive.isEmpty || self.faults.wasDisturbed(during: since..<self.time.now + 1)
         let isDegraded = self.living.count == 1 || !self.ledger.windows.overlapping(from: self.time.now).isEmpty
-        // A node with a disk replicates only to another one.
+        // A node with a disk replicates only to another node with a disk.
         let hasOneDisk = self.living.count(where: { $0.disk != nil }) == 1
         return (isExplained || isDegraded || hasOneDisk) && self.lacksReplicas
     }

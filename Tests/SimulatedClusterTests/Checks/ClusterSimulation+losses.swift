@@ -1,17 +1,17 @@
 import Protocol
 
-/// The loss rule. A missing delivery is excused on its own, from the injected faults and from what clients have seen.
-/// Nothing that a broker reports can excuse one.
+/// The loss rule. Each missing delivery needs its own excuse, derived from the injected faults and from what clients
+/// have seen. Nothing that a broker reports can excuse a loss.
 extension ClusterSimulation {
-    /// How long after a failure its sessions may have only one copy.
+    /// How long after a node's failure its sessions may have only one copy.
     static let exposureTime: UInt64 = 3 * FaultHistory.second
 
-    /// Each acknowledged message has reached every subscription that is owed it.
+    /// Checks that each acknowledged message has reached every subscription that is owed it.
     func checkLosses() {
         for subscription in self.ledger.subscriptions where subscription.group == nil {
             let received = self.ledger.received(by: subscription.client)
             var deletions = self.ledger.clients[subscription.client].deletions
-            // The last deletion of a topic takes the last receipt, so each needs one of its own.
+            // Going backwards pairs a topic's last deletion with its last receipt, so that no receipt is counted twice.
             for number in self.ledger.unchecked.reversed() {
                 guard self.ledger.isOwed(number, to: subscription) else { continue }
                 let message = self.ledger.messages[number]
@@ -34,7 +34,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// The nodes count every message that a full queue has dropped, and report no loss that has not happened.
+    /// Checks that the nodes count every message that a full queue has dropped, and report no loss that has not
+    /// happened.
     func checkLossCounts() {
         let counts = self.nodes.map(\.lossCounts)
         let (inQueues, onLinks) = (counts.reduce(0) { $0 + $1.inQueues }, counts.reduce(0) { $0 + $1.onLinks })
@@ -68,9 +69,9 @@ extension ClusterSimulation {
 
     // MARK: Persistent sessions
 
-    /// Whether the only copy of the session may have ended, in the memory of a node without a disk. It either held the
-    /// message, or the subscription has received nothing since, or only through an older session that the publisher's
-    /// node did not know.
+    /// Whether the only copy of the session may have been lost with the memory of a node without a disk. That excuses a
+    /// message if the lost session held it, if the subscription has received no later message, or if later messages
+    /// came through an older session that the publisher's node did not know.
     private func mayBeLostWithSession(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
         let sentAt = self.ledger.messages[number].sentAt
         return self.faults.exits.contains { exit in
@@ -122,7 +123,7 @@ extension ClusterSimulation {
     }
 
     /// Whether a node without a disk may have acknowledged the message while the session was unreachable, and then
-    /// ended.
+    /// exited.
     private func mayBeLostWithBacklog(
         _ message: ClusterLedger.Message,
         _ subscription: ClusterLedger.Subscription
@@ -140,8 +141,8 @@ extension ClusterSimulation {
 
     // MARK: Other sessions
 
-    /// A session that ends with its connection gets nothing that is in transit when a node fails, or that is published
-    /// on a node that has declared its own dead.
+    /// Whether a session that ends with its connection may miss the message. Such a session gets no message that is in
+    /// transit when a node fails, or that is published on a node that has declared the session's node dead.
     private func mayMissCleanSession(
         _ message: ClusterLedger.Message,
         _ subscription: ClusterLedger.Subscription

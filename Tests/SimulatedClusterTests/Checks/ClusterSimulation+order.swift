@@ -4,7 +4,8 @@ import Protocol
 /// The order rules. Messages of one connection, topic and QoS arrive in order. A will arrives before anything that a
 /// later connection of its client publishes, or not at all.
 extension ClusterSimulation {
-    /// Checks the client's latest receipt, which is its first of an ordinary message.
+    /// Checks the order of the client's latest receipt, which must be the first delivery of a message other than a
+    /// will.
     func checkOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
         guard !self.ledger.allowsReordering else { return }
         guard let later = self.ledger.overtaker(client, receipt.message) else { return }
@@ -23,7 +24,7 @@ extension ClusterSimulation {
     }
 
     /// Whether the message waited for a node that its publisher's node could not reach, and the session left that node
-    /// meanwhile. Only a node that redirects its backlog can then overtake it, which needs replicas.
+    /// meanwhile. Other messages can then overtake it only if a node redirects its backlog, which needs replicas.
     private func wasForwarded(_ receipt: ClusterLedger.Receipt, to client: Int) -> Bool {
         guard self.hasReplicas, !self.ledger.isScripted else { return false }
         let message = self.ledger.messages[receipt.message]
@@ -37,7 +38,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Checks the client's latest receipt, which is of a will.
+    /// Checks the order of the client's latest receipt, which must be the delivery of a will.
     func checkWillOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
         let will = self.ledger.messages[receipt.message]
         let overtakers = self.ledger.clients[client].received.filter { (other: ClusterLedger.Receipt) -> Bool in
@@ -90,7 +91,7 @@ extension ClusterSimulation {
 }
 
 extension ClusterLedger {
-    /// The message may have passed through a merge, or through a second session of its publisher.
+    /// Accepts reordering if the message may have passed through a merge, or through a second session of its publisher.
     fileprivate func causeOfReordering(_ number: Int, for client: Int) -> Finding.Cause? {
         let message = self.messages[number]
         let since = message.sentAt

@@ -6,7 +6,7 @@ import Protocol
 
 /// The checks between the faults of the `pair` profile.
 extension ClusterSimulation {
-    /// All clients make progress without being restarted, nothing is missing, and the outboxes are empty.
+    /// Checks that all clients make progress without being restarted, nothing is missing, and the outboxes are empty.
     ///
     /// - Parameter onDrained: called when the subscribers have had time to receive their queues.
     func checkRecovery(sensors: [VirtualClient], onDrained: () -> Void) {
@@ -39,7 +39,7 @@ extension ClusterSimulation {
         self.tally.recoveries.checked += 1
     }
 
-    /// A healthy pair frees everything that it kept because of earlier faults.
+    /// Checks that a healthy pair frees all state that it kept because of earlier faults.
     func checkBaseline() {
         let deadline = self.time.now + 600 * FaultHistory.second
         while self.broken == nil, self.time.now < deadline, !self.unreleasedState.isEmpty {
@@ -66,8 +66,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// A queue may drop messages only if it was full. With `--queue-full reject`, it may drop only those that a node
-    /// accepted during a fault, when it could not know of the full queue.
+    /// Marks the flood's messages as droppable if the client's queue was full. With `--queue-full reject`, this applies
+    /// only to messages that a node accepted during a fault, when it could not know of the full queue.
     func excuseDrops(from first: Int, for client: VirtualClient) {
         var count = -1
         while count < self.ledger.clients[client.index].received.count {

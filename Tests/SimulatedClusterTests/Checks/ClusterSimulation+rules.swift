@@ -21,7 +21,7 @@ extension ClusterSimulation {
         self.finalCheck?()
     }
 
-    /// Each client has exactly one connection and one session.
+    /// Checks that each client has exactly one connection and one session.
     func checkConnections() {
         for client in self.regularClients {
             let name = client.clientID
@@ -45,7 +45,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Each subscriber ends on the retained value, if it was connected when that was published or has received it.
+    /// Checks that the last value that a subscriber received on a topic is the retained one. This applies only if the
+    /// subscriber was connected when the retained value was published, or has received it at some point.
     func checkLastValues() {
         for subscription in self.ledger.subscriptions where subscription.group == nil && !subscription.isUnsubscribed {
             let (client, record) = (self.clients[subscription.client], self.ledger.clients[subscription.client])
@@ -76,7 +77,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// A value that only a queue has kept is restored seconds after its delivery, and then spreads by anti-entropy.
+    /// Waits until the retained stores agree. A value that survived only in a queue is restored seconds after its
+    /// delivery, and then spreads by anti-entropy.
     private func awaitRetainedRepair() {
         guard !self.ledger.deaths.isEmpty else { return }
         self.wait("the retained stores converge") {
@@ -85,7 +87,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// No client waits for a PUBREL. It would drop the next message with that identifier.
+    /// Checks that no client still waits for a PUBREL. Such a client would drop the next message with that identifier.
     private func checkIdentifiers() {
         for client in self.clients {
             for packetID in client.unreleased.keys.sorted() where client.hasOneSeries(for: packetID) {
@@ -94,7 +96,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// All nodes have the same retained messages. For each topic, that is the last value that was acknowledged, or a
+    /// Checks that all nodes have the same retained messages, and that each topic has its last acknowledged value or a
     /// later one.
     func checkRetained() {
         let stores = self.nodes.compactMap { node in node.process.map { (node, $0.broker.retained) } }
@@ -156,7 +158,7 @@ extension ClusterSimulation {
         } ?? ""
     }
 
-    /// After all clients have left, no node keeps a session, route, connection or queued message.
+    /// Checks that no node keeps a session, route, connection or queued message after all clients have left.
     func checkQuiescence() {
         for node in self.nodes {
             guard let process = node.process else { continue }

@@ -8,8 +8,8 @@ import Protocol
 extension ClusterSimulation {
     typealias GroupReceipt = (client: Int, receipt: ClusterLedger.Receipt)
 
-    /// A node without storage loses the jobs that it has confirmed, and that its members have not acknowledged, when it
-    /// dies.
+    /// Records the jobs that are lost when a node without storage dies: those that the node has confirmed, but that its
+    /// group members have not acknowledged.
     func noteLostShares(of process: VirtualNode.Process) {
         for session in process.sessions where session.state.storedNumber == 0 {
             session.state.queue.forEachUndelivered { _, record in
@@ -19,7 +19,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// No job waits for an offline member while another one is connected and all nodes are linked.
+    /// Checks that no job waits for an offline member while another member is connected and all nodes are linked.
     func watchJobs() {
         var waiting: [String: UInt64] = [:]
         defer { self.waitingJobs = waiting }
@@ -45,7 +45,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Each job has reached one member of its group. Several members may receive it only if one has disconnected.
+    /// Checks that each job has reached one member of its group. Several members may receive a job only if one has
+    /// disconnected.
     func checkShares() {
         let groups = Dictionary(grouping: self.ledger.subscriptions.filter { $0.group != nil }) { $0.group ?? "" }
         for (group, members) in groups.sorted(by: { $0.key < $1.key }) {
@@ -90,10 +91,10 @@ extension ClusterSimulation {
         }
     }
 
-    /// A job is lost only as any other message for one of the members would be, and only if no other can be given it.
+    /// A job may be lost only if an ordinary message for one of the members could be, and no other member can take it.
     private func mayBeLost(job number: Int, of members: [ClusterLedger.Subscription]) -> Bool {
         if self.mayEndWithSession(job: number, of: members) { return true }
-        // Behind a partition, such a session can outlast the client's next one.
+        // Behind a partition, a non-persistent session can outlast the client's next session, and still be sent jobs.
         let ended = members.filter { $0.generation != self.ledger.clients[$0.client].generation }.map {
             self.clients[$0.client]
         }

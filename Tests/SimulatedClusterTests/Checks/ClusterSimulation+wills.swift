@@ -5,7 +5,7 @@ import Protocol
 extension ClusterSimulation {
     static let willTopic = "d/"
 
-    /// A client connects with a will, which is recorded as a message that may be published later.
+    /// Records the will of a connecting client as a message that may be published later.
     ///
     /// - Returns: the number of the message.
     func makeWill(of client: VirtualClient, delaySeconds: UInt32) -> Int {
@@ -126,7 +126,7 @@ extension ClusterSimulation {
         self.connect(client, to: self.pick(self.connectable), closingFirst: true)
     }
 
-    /// Every persistent subscriber receives the will of a client that never returns.
+    /// Checks that every persistent subscriber receives the will of a client that never returns.
     func checkWillsOfDoomedDevices() {
         for device in self.clients where device.neverReturns { device.drop() }
         for will in self.ledger.wills where self.clients[will.client].neverReturns && will.onlineAt != nil {
@@ -172,7 +172,7 @@ extension ClusterSimulation {
     private func outcome(of will: ClusterLedger.Will, _ endedAt: UInt64) -> WillOutcome {
         guard will.end == .dropped || will.end == .replaced else { return .either }
         guard self.clients[will.client].isPersistent, will.delay > 0 else { return .published }
-        // It may be published up to a second late, as delays are in seconds.
+        // A will may be published up to a second late, because delays are in whole seconds.
         if let next = will.nextAt, will.end == .dropped, next > endedAt + will.delay + 1_500_000_000 {
             return .published
         }

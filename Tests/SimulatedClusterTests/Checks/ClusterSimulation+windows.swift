@@ -29,7 +29,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Without a replica, the fault lasts until the node is back.
+    /// Opens the fault window for a node's exit. Without a replica, the fault lasts until the node is back.
     func noteOutage(of node: VirtualNode) {
         if node.drive.isSteppingAside {
             node.replicatedExit = node.drive.windows.last
@@ -66,7 +66,7 @@ extension ClusterSimulation {
 
 /// Conclusions from the faults since a given time.
 extension ClusterLedger {
-    /// Sessions may have been lost with the nodes that adopted them, to which their clients were never connected.
+    /// Whether sessions may have been lost with nodes that adopted them, and to which their clients never connected.
     func isUnsure(since: UInt64) -> Bool {
         self.hasReplicas && self.windows.overlapping(from: since).contains { $0.kind == .exit }
     }
@@ -79,7 +79,7 @@ extension ClusterLedger {
             }
     }
 
-    /// Whether the client has been seen with two sessions during one of these faults.
+    /// Whether the client has been seen with two sessions since the start of a fault whose window ends after `since`.
     func isSplit(_ client: Int, since: UInt64) -> Bool {
         self.windows.overlapping(from: since).contains { $0.start <= self.clients[client].splitAt }
     }

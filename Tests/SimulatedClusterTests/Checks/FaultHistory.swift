@@ -6,7 +6,7 @@ struct FaultHistory {
         var target: Int
         var start: UInt64
         var end: UInt64
-        /// One of the two did not consider the other a member, and so did not wait for it.
+        /// Whether one of the two nodes did not consider the other a member, and so did not wait for it.
         var isDeclared: Bool
 
         /// False for a link that was reset and reconnected before any timeout.
@@ -24,9 +24,9 @@ struct FaultHistory {
         var node: Int
         var time: UInt64
         var isGraceful: Bool
-        /// The running nodes whose replicas it considered in sync.
+        /// The running nodes whose replicas the process considered in sync.
         var replicas: [Int]
-        /// The clients whose sessions it had, except provisional ones.
+        /// The clients whose sessions the process had, except provisional sessions.
         var clients: Set<Int>
         /// For each client, the other nodes that may have had a copy of its session.
         var otherReplicas: [Int: Set<Int>]

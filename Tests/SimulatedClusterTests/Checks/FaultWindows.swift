@@ -12,10 +12,11 @@ struct FaultWindows {
     }
 
     struct Window {
-        /// A replicated exit has one window for the failover, and one for the node's return.
+        /// Identifies the fault, which can have several windows. A replicated exit has one for the failover, and one
+        /// for the node's return.
         var fault: Int
         var kind: Kind
-        /// It affects a node without a disk.
+        /// Whether the fault affects a node without a disk.
         var lacksDisk: Bool
         var start: UInt64
         var end: UInt64 = .max

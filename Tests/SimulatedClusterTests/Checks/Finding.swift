@@ -7,7 +7,7 @@ struct Finding {
         case staleWill = "stale-will"
         /// The will of a client that is gone was not retained.
         case missingWill = "missing-will"
-        /// A subscriber or the store ends on an older retained value than the last one.
+        /// The final value of a subscriber or of the retained store is older than the last retained value.
         case staleValue = "stale-value"
         case surplusRelease = "surplus-pubrel"
     }
@@ -24,7 +24,7 @@ struct Finding {
         case downgraded
         /// A share group's message was assigned again, because its member or a node failed during the delivery.
         case reassigned
-        /// A retained value was sent again, because an older one had followed it or its node had not had it.
+        /// A retained value was sent again, because an older value had followed it or the sending node had lacked it.
         case winningValue
         /// The receipts belong to different sessions of the subscriber.
         case newSession
@@ -50,7 +50,7 @@ struct Finding {
         case lateWrite
     }
 
-    /// The findings of one kind that one session has within one fault's window, which count as one.
+    /// Groups the findings of one kind that one session has within one fault's window, so that they count as one.
     struct Incident: Hashable {
         enum Occasion: Hashable {
             case fault(Int)
@@ -74,7 +74,8 @@ struct Finding {
     var cause: Cause?
     var text: String
 
-    /// It has no cause, but follows overlapping faults or the failure of a node without a disk.
+    /// Whether the finding is tolerated without a cause, because it follows overlapping faults or the failure of a node
+    /// without a disk.
     var isCounted: Bool
     var scope: Scope
 

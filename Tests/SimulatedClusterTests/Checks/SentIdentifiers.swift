@@ -17,7 +17,7 @@ final class SocketIdentifiers {
         self.bytes += buffer.readableBytesView
         var end = 0
         self.bytes.withUnsafeBytes { raw in
-            // The client reports malformed packets.
+            // Malformed packets are skipped here, because the client reports them.
             while let frame = try? FrameScanner.next(in: raw.bytes, from: end, maximumPacketSize: .max) {
                 end = frame.end
                 let packet = try? PacketDecoder.decode(
@@ -36,7 +36,7 @@ final class SocketIdentifiers {
 }
 
 /// Records the QoS 2 packet identifiers that a node has stored for a connected client. Nothing is stored when such a
-/// message is sent, so neither the node's next process nor its replica can know whether it was.
+/// message is sent, so neither the node's next process nor its replica can know whether it has been sent.
 final class StorageIdentifiers {
     private unowned let simulation: ClusterSimulation
     private var clients: [UInt64: String] = [:]

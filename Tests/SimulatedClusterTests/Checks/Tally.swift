@@ -24,7 +24,7 @@ struct Tally {
     var disconnects = Count()
     var recoveries = Count()
     var missingMembers = Count()
-    /// The excused QoS 2 jobs that MQTT forbids giving to another member, which needs no fault.
+    /// The number of excused QoS 2 jobs that MQTT forbids giving to another member. They can be lost without a fault.
     var endedJobs = 0
     private(set) var runs = 0
     /// The incidents that have no cause.
@@ -71,8 +71,8 @@ struct Tally {
         }
     }
 
-    /// The rates are 1.5 to 4 times the highest usual ones, and decide in a large sample. The constant decides in a small
-    /// one, whose incidents cluster in a few runs.
+    /// The rates are 1.5 to 4 times the highest usual ones, and dominate the ceiling of a large sample. The constant
+    /// dominates that of a small sample, whose incidents cluster in a few runs.
     private func incidentLimits(for profile: ClusterSimulation.FaultProfile) -> [Limit] {
         func ceiling(perMille: Double) -> Int { 30 + Int(Double(self.deliveries.checked) * perMille / 1_000) }
         let causes = self.causes.sorted { $0.key.rawValue < $1.key.rawValue }.map { cause, count -> Limit in

@@ -15,8 +15,8 @@ extension ClusterSimulation {
         self.ledger.clients[client.index].visits.append(.init(node: node.index, epoch: epoch, time: self.time.now))
     }
 
-    /// Whether one of the client's nodes has declared another one dead, now or since then. The session at that one may
-    /// be unreachable.
+    /// Whether any two nodes that the client has used have been separated after `since`, or still are. A session on one
+    /// of them may then be unreachable.
     private func isUnreachable(_ client: VirtualClient, since: UInt64) -> Bool {
         let nodes = Set(self.ledger.clients[client.index].visits.map(\.node)).sorted()
         return nodes.contains { one in
@@ -34,7 +34,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// The process that the client was connected to has died, or another one that may have had its session.
+    /// Whether a process has died that the client was connected to, or that may have had its session.
     private func hasLostNode(_ client: VirtualClient) -> Bool {
         guard !self.ledger.isUnsure(since: self.ledger.lastLeft(client.index)), !self.ledger.hasSecondDeath else {
             return true
@@ -106,8 +106,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Records that several nodes have a session of the client at the same time. That may happen only if one was
-    /// unreachable or declared dead.
+    /// Records that several nodes have a session of the client at the same time. That may happen only if one of the
+    /// nodes was unreachable or declared dead.
     func split(_ client: VirtualClient) {
         let isKnown = self.ledger.isSplit(client.index, since: self.time.now)
         self.ledger.clients[client.index].splitAt = self.time.now
@@ -194,7 +194,7 @@ extension ClusterSimulation {
         guard let node = client.node, let process = node.process else { return }
         var linked: Set<UInt64> = [process.epoch]
         for link in process.hub.statistics where link.isUp { linked.insert(link.peerEpoch) }
-        // A node that has been reachable for long counts even if the broker has no link to it.
+        // A node that has long been reachable counts as linked, even if the broker has no link to it.
         let since = self.ledger.subscriptions[numbers[0]].requestedAt - Self.discoveryTime
         for other in self.living where other !== node && client.isPersistent && !self.hasUnresponsiveLinks {
             if !self.membership.wereSeparated(node.index, other.index, since: since) { linked.insert(other.epoch) }

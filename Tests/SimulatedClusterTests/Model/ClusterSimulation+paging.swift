@@ -21,7 +21,7 @@ extension ClusterSimulation {
         return settings
     }
 
-    /// No node exceeds its window, or keeps a transfer whose claim has ended.
+    /// Checks that no node has too many page requests outstanding, or keeps a transfer whose claim has ended.
     func checkPageWindows() {
         for node in self.living {
             guard let core = node.process?.links.migrations?.core, !core.puller.isEmpty else { continue }
@@ -33,7 +33,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// A transfer does not time out soon after one of its pages has arrived.
+    /// Checks that a transfer does not time out soon after one of its pages has arrived.
     func checkPagingTimeout(at node: String, _ metadata: Logger.Metadata) {
         guard let reason = metadata["reason"], let failure = PageAction.Failure(rawValue: "\(reason)"),
             failure == .sourceTimeout || failure == .storageTimeout,

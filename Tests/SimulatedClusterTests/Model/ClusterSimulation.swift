@@ -54,7 +54,7 @@ final class ClusterSimulation: @unchecked Sendable {
     let time = VirtualTime()
     let network: VirtualNetwork
     var generator: SplitMix64
-    /// Separate, so that an additional write does not use up a number that decides a fault.
+    /// Disks have their own generator, so that an additional write does not use up a number that decides a fault.
     var diskGenerator: SplitMix64
     private(set) var nodes: [VirtualNode] = []
     private(set) var clients: [VirtualClient] = []
@@ -68,7 +68,7 @@ final class ClusterSimulation: @unchecked Sendable {
     var isBusy = true
     /// Whether disconnected clients have stopped reconnecting.
     private(set) var isEnding = false
-    /// When all links had last been up for a while, and since when they have been up.
+    /// The last time at which all links had been up for a while, and the start of their current period of being up.
     var fullyLinkedAt: UInt64 = 0
     var fullyLinkedSince: UInt64?
     /// When the workload began.
@@ -84,7 +84,7 @@ final class ClusterSimulation: @unchecked Sendable {
     var isolatedHost: VirtualNode?
     /// The index of the node that has used each boot epoch. The ledger identifies processes by their epoch alone.
     var epochNodes: [UInt64: Int] = [:]
-    /// Findings never end the run, so that loss is still checked.
+    /// If true, findings never end the run, so that loss is still checked.
     var isSurvey = false
     var findings: [Finding] = []
     var tally = Tally()
@@ -93,7 +93,7 @@ final class ClusterSimulation: @unchecked Sendable {
     /// A script's own assertions, run together with the general ones.
     var finalCheck: (() -> Void)?
 
-    /// Wrong clocks can explain a stale will, so some runs do without them.
+    /// Whether all wall clocks are correct. Wrong clocks can excuse a stale will, so some runs do without them.
     var hasAccurateClocks: Bool {
         self.script?.needsAccurateClocks ?? self.pair?.hasAccurateClocks ?? [2, 5].contains(Int(self.seed % 7))
     }
@@ -174,7 +174,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.wishes.append(
                 filters.map { ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce, .exactlyOnce])) }
             )
-            // A share group that all clients are in, none of them at QoS 0.
+            // All subscribers join one share group, none of them at QoS 0.
             if isSharing {
                 self.wishes[index].append(("$share/g/s/#", self.pick([.atLeastOnce, .exactlyOnce])))
             }
@@ -187,7 +187,8 @@ final class ClusterSimulation: @unchecked Sendable {
             var plan: [(topic: String, qos: QoS)] = topics.map {
                 ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce]))
             }
-            // Topics with one writer, so that the last value is known, and one topic that all write to.
+            // Two retained topics have one writer, so that their last value is known. All publishers write to the
+            // third.
             plan += ["r/\(publisher)", "r/x\(publisher)", Self.sharedTopic].map { ($0, .atLeastOnce) }
             self.publishing.append(plan)
         }

@@ -1,6 +1,6 @@
 import TestSupport
 
-/// Decides when the thread of one shard gets a core. It wakes up late, is preempted between tasks, and stalls.
+/// Decides when the thread of one shard gets a core. The thread can wake up late, be preempted between tasks, or stall.
 struct LoopLag {
     static let wakeNanosecondsMax: UInt64 = 20_000
 

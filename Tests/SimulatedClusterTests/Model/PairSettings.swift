@@ -18,9 +18,9 @@ struct PairSettings {
     let withoutReplica: WithoutReplica
     let hasAccurateClocks: Bool
     let faultCount: Int
-    /// All but the first few messages of a queue are only on disk.
+    /// Whether all but the first few messages of a queue are only on disk.
     private let spillsEarly: Bool
-    /// The nodes use the write delay that `init` configures.
+    /// Whether the nodes use the write delay that `dunlin init` configures.
     private let delaysWrites: Bool
 
     init(seed: UInt64) {

@@ -3,7 +3,7 @@ import TestSupport
 /// Chooses each process's shards and each connection's shard. It has its own generator, so that a seed has the same
 /// nodes and clients with any number of shards.
 struct ShardLayout {
-    /// Nil if each process draws its own count.
+    /// The number of shards; nil if each process chooses its own at random.
     private let count: Int?
     private var generator: SplitMix64
     let stallNanosecondsMax: UInt64

@@ -154,7 +154,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         self.isDeliveryPlanned = true
         self.loop.execute {
             self.isDeliveryPlanned = false
-            // Like NIO, it reports an end that has already arrived in the same task as the last bytes.
+            // As in NIO, an end of stream that has already arrived is reported in the same task as the last bytes.
             repeat { self.deliver() } while self.hasEnded && self.isActive && self.isReadWanted
         }
     }

@@ -17,24 +17,24 @@ final class VirtualClient {
     let index: Int
     let name: String
     let clientID: ClientID
-    /// Its session outlives its connections.
+    /// Whether the client's session outlives its connections.
     let isPersistent: Bool
-    /// It connects without Clean Start even though its session is not persistent.
+    /// Whether the client connects without Clean Start even though its session is not persistent.
     var resumes = false
-    /// Its next connection sets Clean Start even though its session is persistent.
+    /// Whether the next connection sets Clean Start even though the session is persistent.
     var startsClean = false
-    /// Its next connection must not find a session.
+    /// If true, the next connection must not find a session.
     var expectsNewSession = false
     var sessionExpirySeconds: UInt32
     var neverReturns = false
     private(set) var isUnsubscribing = false
-    /// It always returns to the node that has stored its session, however long that node is down.
+    /// Whether the client always returns to the node that has stored its session, however long that node is down.
     let waitsForItsNode: Bool
-    /// It does not reconnect before this time.
+    /// The client does not reconnect before this time.
     var offlineUntil: UInt64 = 0
-    /// Nil if it has no will.
+    /// Nil if the client has no will.
     var willDelaySeconds: UInt32?
-    /// Its will is retained, and each connection begins with a retained birth message on the same topic.
+    /// Whether the will is retained, and each connection begins with a retained birth message on the same topic.
     var reportsPresence = false
     var pubAckDelayMilliseconds: Double = 0
     var version = ProtocolVersion.v5
@@ -46,21 +46,21 @@ final class VirtualClient {
     private(set) var node: VirtualNode?
     private(set) var isOnline = false
     private var outgoing: [Outgoing] = []
-    /// The payloads of QoS 2 messages for which it has had no PUBREL, by packet identifier.
+    /// The payloads of received QoS 2 messages that await PUBREL, by packet identifier.
     private(set) var unreleased: [UInt16: ByteBuffer] = [:]
     /// The identifiers whose PUBREL came on this connection, and on earlier ones. A node may have missed their PUBCOMP.
     private var released: (now: Set<UInt16>, earlier: Set<UInt16>) = ([], [])
-    /// The identifiers of QoS 2 messages that a node has sent to it, or has stored while it was connected.
+    /// The identifiers of QoS 2 messages that a node has sent to the client, or has stored while it was connected.
     var possiblySent: Set<UInt16> = []
-    /// An identifier that was released since the last message, although the client had never seen it.
+    /// An identifier whose PUBREL arrived since the last message, although the client never received its PUBLISH.
     private var lastPrecaution: UInt16?
     /// The last payload on each topic in this session.
     private(set) var lastValues: [String: String] = [:]
-    /// The payload that the latest message has replaced there.
+    /// The payload that the latest message has replaced in `lastValues`.
     private(set) var previousValue: String?
     private var lastPacketID: UInt16 = 0
     private var subscribing: [UInt16: [Int]] = [:]
-    /// The QoS 2 messages that a node has written to one of its sockets, even an abandoned one.
+    /// The payloads of QoS 2 messages that a node has written to any of the client's sockets, even an abandoned one.
     var writtenPayloads: Set<String> = []
 
     init(index: Int, name: String? = nil, isPersistent: Bool, simulation: ClusterSimulation) {
@@ -127,7 +127,7 @@ final class VirtualClient {
         }
     }
 
-    /// The node closes the connection when it has read the DISCONNECT.
+    /// Sends DISCONNECT, and leaves it to the node to close the connection.
     func sendDisconnect() {
         guard self.isOnline else { return }
         self.simulation.log("\(self.name) says goodbye")

@@ -8,7 +8,7 @@ final class VirtualClock: @unchecked Sendable {
 
     private let time: VirtualTime
     private let name: String
-    /// How many milliseconds it gains in a thousand seconds.
+    /// How many milliseconds the clock gains in a thousand seconds.
     private var drift: Int64
     private var skewMilliseconds: Int64
     private var boots = 1

@@ -7,14 +7,14 @@ final class VirtualDisk: Storage, @unchecked Sendable {
     private var writes: [[StorageChange]] = []
     private var syncedCount = 0
     private var contents: MemoryStorage?
-    /// Set for a replica. A node's own database reaches the drive through `VirtualStorage`.
+    /// Nil unless this database is a replica. A node's own database reaches the drive through `VirtualStorage`.
     private unowned let drive: VirtualDrive?
 
     init(on drive: VirtualDrive? = nil) {
         self.drive = drive
     }
 
-    /// Each write is atomic, and an earlier one reaches the disk first.
+    /// Discards a random number of the latest unsynced writes. Writes are atomic, and reach the disk in order.
     func losePower(using generator: inout SplitMix64) {
         let keepsSome = Bool.random(using: &generator)
         if keepsSome { self.syncedCount = Int.random(in: self.syncedCount...self.writes.count, using: &generator) }

@@ -21,7 +21,7 @@ final class VirtualDrive: @unchecked Sendable {
     /// When the node's own database first ran into the fault.
     private var noticedAt: UInt64?
     private(set) var isSteppingAside = false
-    /// The indexes of its `FaultWindows`.
+    /// The indexes of this drive's faults in `FaultWindows`.
     private(set) var windows: [Int] = []
 
     init(of node: VirtualNode) {
@@ -102,7 +102,7 @@ final class VirtualDrive: @unchecked Sendable {
         }
     }
 
-    /// As `ClusterNode.abandon`, ends the process even if the disk blocks its orderly stop.
+    /// Ends the process even if the disk blocks its orderly stop, as `ClusterNode.abandon` does.
     private func exit(_ process: VirtualNode.Process, by deadline: UInt64) {
         self.simulation.time.plan(inMilliseconds: 10) { [unowned self] in
             guard process.loop.isDead || self.simulation.time.now >= deadline else {

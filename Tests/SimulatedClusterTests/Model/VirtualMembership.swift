@@ -19,12 +19,12 @@ final class VirtualMembership {
     /// The nodes that are falsely declared dead, and until when.
     private var slandered: [Int: UInt64] = [:]
     private(set) var farewells: [LeaveNotice] = []
-    /// Nodes that were found, for the first time or again.
+    /// Records each time that a node found another one, for the first time or again.
     private var reunions: [LeaveNotice] = []
     /// The nodes that learn that a process has left gracefully, by its boot epoch.
     private var leaveWitnesses: [UInt64: Set<Int>] = [:]
 
-    /// Interrupted paths only delay traffic: no node is declared dead because of them.
+    /// If true, a network partition only delays traffic, and no node is declared dead because of it.
     var ignoresPartitions = false
     /// The indexes of nodes whose news of each other is delayed.
     var delayedNews: Set<Int> = []
@@ -38,7 +38,7 @@ final class VirtualMembership {
 
     func believes(_ observer: Int, in target: Int) -> Bool { self.views[observer]?[target] != nil }
 
-    /// Whether one of two nodes considers the other absent, or has done so since then.
+    /// Whether one of two nodes does not consider the other alive now, or did not at some time after `since`.
     func wereSeparated(_ one: Int, _ two: Int, since: UInt64) -> Bool {
         guard self.believes(one, in: two), self.believes(two, in: one) else { return true }
         let pairs = [[one, two], [two, one]]
@@ -121,7 +121,7 @@ final class VirtualMembership {
         }
     }
 
-    /// A link has proven that a process is dead. All nodes are told.
+    /// Tells all nodes that a link has proven a process dead.
     func confirmDead(_ name: String, epoch: UInt64, by observer: VirtualNode) {
         guard let target = self.nodes.first(where: { $0.name == name }) else { return }
         if target.process?.epoch == epoch, !target.isClosingLinks {

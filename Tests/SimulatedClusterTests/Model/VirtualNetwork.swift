@@ -70,7 +70,7 @@ final class VirtualPipe {
         if case .node = self.from, case .node = self.to { self.network.onPacketBetweenNodes?() }
     }
 
-    /// The path works again. The held bytes arrive after a while, with TCP's next retransmission.
+    /// Resumes delivery after a partition. The held bytes arrive after a while, with TCP's next retransmission.
     func heal() {
         guard !self.held.isEmpty else { return }
         let delay = self.network.random(self.delayMilliseconds) + self.network.random(0...200)
@@ -171,7 +171,7 @@ final class VirtualNetwork {
     private var channels: [VirtualChannel] = []
     let delayMaxMilliseconds: Double
     private let windowBytes: Int
-    /// Bytes from clients are delivered before those between nodes.
+    /// Whether client connections have almost no delay, so that they are faster than those between nodes.
     private let areClientsNear: Bool
     private let readBytesMin: Int
 
@@ -344,7 +344,7 @@ final class VirtualNetwork {
         return channel
     }
 
-    /// The run is over: drops all references.
+    /// Drops all references at the end of the run.
     func end() {
         for channel in self.channels { channel.abandon() }
         self.channels = []
@@ -382,7 +382,7 @@ final class VirtualNetwork {
         try SocketAddress(ipAddress: "127.0.0.\(index + 1)", port: port)
     }
 
-    /// The nodes that use another address than that of their index, by host number.
+    /// Maps a host number to the index of the node that uses its address, where the two may differ.
     var addressNodes: [Int: Int] = [:]
 
     private func site(of address: SocketAddress) -> VirtualSite? {

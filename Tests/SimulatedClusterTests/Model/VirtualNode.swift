@@ -12,17 +12,17 @@ import TestSupport
 final class VirtualNode: @unchecked Sendable {
     let index: Int
     let name: String
-    /// The number of its address.
+    /// The host number, which determines the node's IP address.
     var host: Int {
         didSet { self.simulation.network.addressNodes[self.host] = self.index }
     }
-    /// The ID of its data directory, which only the `machines` profile announces.
+    /// The ID of the node's data directory, which only the `machines` profile announces.
     var directoryID: DataDirectoryID {
         DataDirectoryID(
             value: self.simulation.faults.diskReplacements[self.index, default: 0] << 8 | UInt64(self.index)
         )
     }
-    /// Its data directory; nil if it has none.
+    /// The node's data directory; nil if it has none.
     private(set) var disk: VirtualDisk?
     /// The replicas and promoted replicas that the last process left on the disk.
     private var storedReplicas: [any Storage] = []
@@ -33,7 +33,7 @@ final class VirtualNode: @unchecked Sendable {
     private(set) lazy var drive = VirtualDrive(of: self)
     /// Whether the process accepts clients.
     var isServing = false
-    /// The last two stages of a graceful stop.
+    /// This flag and `hasLeft` mark the last two stages of a graceful stop.
     var isClosingLinks = false
     var hasLeft = false
     /// The tags that gossip reports to other nodes.
@@ -47,7 +47,7 @@ final class VirtualNode: @unchecked Sendable {
     private(set) var offloadedCount: UInt64 = 0
     /// Set while a new process reads its storage, before it joins the cluster.
     private(set) var start: (loop: VirtualLoop, executor: VirtualExecutor)?
-    /// Ended processes. Their loops may still hold tasks, which must not be freed earlier.
+    /// Ended processes. They are kept until the run ends, because their loops may still hold tasks.
     private var earlierProcesses: [Process] = []
     private(set) var epoch: UInt64 = 0
     private var promotedReplicaCount = 0
@@ -123,10 +123,11 @@ final class VirtualNode: @unchecked Sendable {
         self.start = (loop, executor)
         Task(executorPreference: executor) {
             do {
-                // The boot epoch comes from the wall clock. Adjusting that keeps it equal to the stored epoch.
+                // The boot epoch comes from the wall clock. Adjusting the clock, rather than the epoch, keeps the epoch
+                // equal to the stored one.
                 while !self.claimEpoch(self.clock.milliseconds) { self.clock.skipMillisecond() }
                 let broker = try await self.makeBroker(loop, executor)
-                // A real data directory gets its ID now, which ends its state as an unused backup.
+                // At this point a real data directory gets its ID, and so stops being an unused backup.
                 if broker.announcedBatch != broker.lastStoredBatch {
                     try await self.disk?.write([.delete(.setting(Stored.Setting.directoryOriginName))], isDurable: true)
                 }
@@ -163,7 +164,7 @@ final class VirtualNode: @unchecked Sendable {
         self.simulation.faults.diskReplacements[self.index] = self.simulation.time.now
     }
 
-    /// As `Broker.make`, on the virtual loop.
+    /// Creates a broker as `Broker.make` does, but on the virtual loop.
     func makeBroker(
         _ loop: VirtualLoop,
         _ executor: VirtualExecutor,
@@ -225,7 +226,7 @@ final class VirtualNode: @unchecked Sendable {
         _ loop: VirtualLoop,
         _ executor: VirtualExecutor
     ) throws -> Process {
-        // Like gossip, for a clock that was set back since the last start: the boot epoch still grows.
+        // As in gossip, the boot epoch grows even if the clock was set back since the last start.
         self.epoch = max(self.epoch + 1, broker.identity.bootEpoch)
         while !self.claimEpoch(self.epoch) { self.epoch += 1 }
         let replicas = self.replicaConfiguration(of: broker)
@@ -311,7 +312,7 @@ final class VirtualNode: @unchecked Sendable {
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }
 
-    /// The lost messages that all of its processes have counted for their alerts.
+    /// The lost messages that all of this node's processes have counted for their alerts.
     var lossCounts: (inQueues: Int, onLinks: Int) {
         (self.earlierProcesses + [self.process].compactMap(\.self)).reduce((0, 0)) { sum, process in
             let discards = process.shard.shared.discards.withLock { $0 }.totals.filter(\.key.isLoss).values
@@ -337,7 +338,7 @@ final class VirtualNode: @unchecked Sendable {
         self.process = nil
     }
 
-    /// Call it after `end`.
+    /// Discards unsynced writes of the database and the replicas. Must be called after `end`.
     func losePower() {
         self.disk?.losePower(using: &self.simulation.diskGenerator)
         for case let replica as VirtualDisk in self.storedReplicas {
@@ -387,7 +388,7 @@ final class VirtualNode: @unchecked Sendable {
         configuration.links.offload.messagesMin = 1 + Int(self.simulation.seed % 3) / 2
         configuration.links.offload.segmentBytesMin = 40
         configuration.links.offload.busyBytes = 0
-        // Shorter than a stall, so that the link loop takes jobs back.
+        // The timeout is shorter than a stall, so that the link loop takes jobs back.
         if self.simulation.seed % 4 < 2 { configuration.links.offload.timeout = .milliseconds(2) }
         if self.simulation.script == .deepOutbox {
             configuration.links.sender.bytesMax = ClusterSimulation.smallLinkBytes

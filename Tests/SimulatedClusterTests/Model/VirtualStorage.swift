@@ -18,7 +18,8 @@ struct VirtualStorage: Storage, @unchecked Sendable {
         self.identifiers.onWrite(changes)
         try await self.wait()
         try await self.drive.write(changes, on: self.loop)
-        // The tasks of dead processes are resumed when the simulation ends, and the disk may still be being checked.
+        // The tasks of dead processes are resumed when the simulation ends. They must not write then, because a check
+        // may still be reading the disk.
         guard !self.loop.isDead else { throw CancellationError() }
         try await self.disk.write(changes, isDurable: isDurable)
         try await self.wait()

@@ -42,7 +42,7 @@ final class VirtualTime {
         }
     }
 
-    /// In nanoseconds. It does not begin at zero, as durations are subtracted from it.
+    /// The current time in nanoseconds. It does not begin at zero, because durations are subtracted from it.
     private(set) var now: UInt64 = 1_000_000_000_000
     /// A binary heap, with the earliest event first.
     private var plans: [Plan] = []
@@ -163,7 +163,7 @@ final class VirtualTime {
 /// The event loop of one shard. All loops run on the simulation's thread.
 final class VirtualLoop: EventLoop, @unchecked Sendable {
     let time: VirtualTime
-    /// The first loop of the same process; nil for that one itself.
+    /// The first loop of the same process; nil if this is the first loop.
     private let first: VirtualLoop?
     private var hasEnded = false
     private var ownPause: UInt64 = 0
@@ -184,13 +184,14 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
         set { self.hasEnded = newValue }
     }
 
-    /// The process is paused until then. Its events wait.
+    /// The time until which the process is paused. Its events are postponed until then.
     var pausedUntil: UInt64 {
         get { max(self.ownPause, self.first?.pausedUntil ?? 0) }
         set { self.ownPause = newValue }
     }
 
-    /// False only on the process's other shards, so futures and channels hop between them but checks can read anything.
+    /// False only when called from another shard of the same process. Futures and channels therefore hop between
+    /// shards, while checks can read any state.
     var inEventLoop: Bool {
         guard self.lag != nil, let current = self.time.currentLoop, current.lag != nil else { return true }
         return current === self || (current.first ?? current) !== (self.first ?? self)

@@ -112,7 +112,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// The general rule checks that each subscriber ends on the retained value.
+    /// Needs no assertion of its own, because `checkLastValues` checks each subscriber's final value.
     func writeOnBothSides(_ roles: Roles) {
         for node in [roles.primary, roles.third] {
             for isPersistent in [true, false] { self.join(node, isPersistent: isPersistent, subscribing: ["r/#"]) }

@@ -37,7 +37,7 @@ extension ClusterSimulation {
             for _ in 0..<count { self.publish(client, topic: topic, qos: .atLeastOnce, retain: false) }
             self.wait("the burst is acknowledged") { !client.hasUnacknowledged }
         }
-        // These are in flight before the publisher's node can know that the subscriber is slow.
+        // The first burst is in flight before the publisher's node can know that the subscriber is slow.
         burst(3 * Self.smallQueueLimit, on: "w/a/x", by: publisher)
         burst(3, on: "t/0", by: bystander)
         self.wait("other topics flow", milliseconds: 1_000) { self.ledger.received(by: other.index).count == 3 }

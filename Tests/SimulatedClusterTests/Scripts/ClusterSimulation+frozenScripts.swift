@@ -72,7 +72,8 @@ extension ClusterSimulation {
         self.runUntilViolation(milliseconds: 4_000)
     }
 
-    /// Slow networks and lagging loops can use up the whole freeze by themselves.
+    /// Requires the condition to hold before the freeze ends, unless a slow network or a lagging loop could use up that
+    /// time.
     private func expectDuringFreeze(_ what: String, _ condition: () -> Bool) {
         guard self.network.delayMaxMilliseconds <= 10, self.shardLayout.stallNanosecondsMax == 0
         else { return self.wait(what, until: condition) }

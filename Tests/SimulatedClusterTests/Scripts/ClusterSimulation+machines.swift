@@ -37,7 +37,8 @@ extension ClusterSimulation {
         self.runFor(1_000...3_000)
     }
 
-    /// The sessions of these nodes may exist only on their disks, with which they return.
+    /// Adds, and sometimes retires, a machine while the `failed` nodes are powered off. Their sessions may exist only
+    /// on their disks, with which they return.
     private func changeMachines(duringOutageOf failed: [VirtualNode]) {
         self.powerOff(failed)
         let old = self.pick(self.living)
@@ -60,7 +61,7 @@ extension ClusterSimulation {
         self.wait("the failed nodes accept clients", milliseconds: 20_000) { failed.allSatisfy(\.isServing) }
     }
 
-    /// The node and the nodes with its replicas, as far as one node remains.
+    /// The node and the nodes with its replicas, truncated so that at least one running node is left out.
     private func withReplicas(_ node: VirtualNode) -> [VirtualNode] {
         let names = node.process?.links.replication?.inSync.map(\.name) ?? []
         return Array(([node] + self.living.filter { names.contains($0.name) }).prefix(self.living.count - 1))
@@ -78,7 +79,7 @@ extension ClusterSimulation {
         self.pick(MachineOutcome.allCases.filter { $0 != .forgotten || self.living.count > 2 })
     }
 
-    /// The node's disk is gone.
+    /// Replaces or forgets a stopped node whose disk is lost.
     private func apply(_ outcome: MachineOutcome, to node: VirtualNode) {
         guard self.broken == nil else { return }
         self.log("\(node.name) is gone for good: \(outcome)")
@@ -94,7 +95,7 @@ extension ClusterSimulation {
         case .forgotten:
             node.isRetired = true
             self.waitUntilDeclaredDead(NodeID(name: node.name, epoch: node.epoch))
-            // The other nodes must learn of it from this one.
+            // Only one node is told to forget the member. The others must learn of that from their peer.
             guard let process = self.pick(self.living).process else { return }
             self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(node.name) }
         }

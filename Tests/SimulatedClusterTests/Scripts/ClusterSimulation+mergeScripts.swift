@@ -75,7 +75,7 @@ extension ClusterSimulation {
         self.move(device, to: roles.primary)
         self.runUntilViolation(milliseconds: 1_500)
         self.end(roles.primary, notifiesPeers: false)
-        // Its CONNECT waits for the promotion.
+        // The CONNECT of this second client with the same ID waits for the promotion.
         let namesake = self.addClient(name: device.name)
         namesake.neverReturns = true
         self.move(namesake, to: roles.replicaNode)

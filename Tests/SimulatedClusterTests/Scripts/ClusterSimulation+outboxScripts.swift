@@ -113,7 +113,8 @@ extension ClusterSimulation {
         self.healWhilePublishing(publisher)
     }
 
-    /// The subscriber's node and its replica node lose power. A new node replicates the outbox, whose own disk is lost.
+    /// The subscriber's node and its replica node lose power. A new node replicates the third node's outbox, and then
+    /// the third node's disk is lost.
     func loseDiskWithOutbox(_ roles: Roles) {
         self.join(roles.primary, subscribing: ["t/0", "$share/g/s/#"]).drop()
         self.hasUnresponsiveLinks = true
@@ -138,7 +139,7 @@ extension ClusterSimulation {
         self.wait("the promotion is known", stepMilliseconds: 0.02) {
             roles.third.process?.failover.core.promotedReplicas.isEmpty == false
         }
-        // The promoted replica has its own loop.
+        // Pausing the host's loop delays the adoption but not the promoted replica, which has its own loop.
         roles.replicaNode.process?.loop.pausedUntil = self.time.now + FaultHistory.second
         self.wait("the message is acknowledged", stepMilliseconds: 0.05) { !publisher.hasUnacknowledged }
         if roles.replicaNode.process?.session(of: subscriber.clientID)?.phase == .present {

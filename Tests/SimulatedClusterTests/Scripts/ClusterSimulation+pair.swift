@@ -118,7 +118,8 @@ extension ClusterSimulation {
     }
 
     /// Suspends the running hosts for an hour to three weeks, because simulating every heartbeat would take too long.
-    /// They run between three steps, so that one long timeout can start the next.
+    /// The time passes in three steps, between which the hosts run briefly, so that one long timeout can start the
+    /// next.
     private func skipTime() {
         let hours: UInt64 = self.pick([1, 4, 80, 500])
         self.log("\(hours) hours pass")
@@ -183,7 +184,7 @@ extension ClusterSimulation {
             self.wait("a failing node has exited") { !self.nodes.contains(where: \.drive.isSteppingAside) }
             for node in self.nodes { node.drive.repair() }
         case .deadDisk:
-            // Otherwise this would be the second failure.
+            // During a recovery, losing a disk would be a second failure.
             guard isHealthy else { return self.breakLink() }
             self.switchOff(node, gracefully: false)
             self.work(site, for: 1_000...10_000)
@@ -192,7 +193,7 @@ extension ClusterSimulation {
         for node in self.nodes where !node.isAlive { self.switchOn(node) }
     }
 
-    /// The present fault lasts for hours or weeks, during which a running node may restart.
+    /// Lets the current fault last for hours or weeks, during which `node` may restart.
     private func endure(_ site: Site, restarting node: VirtualNode) {
         self.work(site, for: 9_000...10_000)
         self.toggleSetting(site)
@@ -207,7 +208,7 @@ extension ClusterSimulation {
         self.work(site, for: 500...3_000)
     }
 
-    /// The partner adopts a session, whose client then ends it. It must not come back with the node.
+    /// The partner adopts a session, whose client then ends it. The session must not come back when the node returns.
     private func endSession(duringOutageOf node: VirtualNode, _ site: Site) {
         let partner = self.nodes[1 - node.index]
         let device = self.addClient(isPersistent: true)

@@ -239,7 +239,7 @@ extension ClusterSimulation {
         self.move(device, to: roles.primary)
     }
 
-    /// The third node is isolated, and takes jobs for a group whose only member is offline at the first node.
+    /// Isolates the third node, which then accepts jobs for a group whose only member is offline at the primary.
     @discardableResult
     private func holdJobsInIsolation(_ roles: Roles) -> VirtualClient {
         let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])

@@ -42,7 +42,7 @@ extension ClusterSimulation {
         self.failOver(subscriber, roles)
     }
 
-    /// The client still holds the packet identifier that the source would use next.
+    /// A migration is rolled back while the client still holds the packet identifier that the source would use next.
     func rollBackAfterDelivery(_ roles: Roles) {
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
         let near = self.join(roles.primary, isPersistent: false)
@@ -113,7 +113,7 @@ extension ClusterSimulation {
     func dieAfterLazyWrite(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
-        // Longer than any deferral, so every delivery is stored and must be deleted.
+        // The PUBACK delay is longer than any deferred write waits, so every delivery is stored and must be deleted.
         subscriber.pubAckDelayMilliseconds = 50
         self.stream(5, by: self.join(roles.third, isPersistent: false))
         self.wait("all messages arrive", stepMilliseconds: 1) { self.ledger.received(by: subscriber.index).count == 5 }

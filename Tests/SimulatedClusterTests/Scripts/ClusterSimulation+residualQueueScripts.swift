@@ -29,7 +29,7 @@ extension ClusterSimulation {
         self.killSourceWithBacklog(roles, restarts: restarts)
     }
 
-    /// Kills `replicaNode` as soon as `forwarder` has sent the backlog on.
+    /// Kills `replicaNode` as soon as `forwarder` has forwarded the backlog.
     func failWhileForwarding(_ roles: Roles, path: [VirtualNode], forwarder: VirtualNode) {
         self.buildBacklog(roles, path: path).subscriber.drop()
         self.reunite()
@@ -50,7 +50,8 @@ extension ClusterSimulation {
     func delayForwarding(_ roles: Roles) {
         let (_, publisher) = self.buildBacklog(roles, path: [roles.replicaNode])
         self.reunite()
-        // Without the request for a marker the destination waits for ten seconds, and after the marker for two.
+        // The destination waits ten seconds if it has not requested a marker, and two seconds once the marker has
+        // arrived. The seed chooses the case.
         if self.seed % 2 == 0 {
             self.wait("the marker is requested", stepMilliseconds: 0.02) {
                 guard let tracker = roles.replicaNode.process?.links.migrations?.core.laggingPeerTracker,
@@ -108,7 +109,8 @@ extension ClusterSimulation {
         return (subscriber, publisher)
     }
 
-    /// The destination stays unable to request a marker, so the source cannot forward the backlog.
+    /// Heals only the path between the source and the third node. The destination still cannot request a marker, so the
+    /// source cannot forward the backlog.
     private func passBacklogToSource(_ roles: Roles) {
         self.network.heal(roles.primary.site, roles.third.site)
         self.network.heal(roles.third.site, roles.primary.site)

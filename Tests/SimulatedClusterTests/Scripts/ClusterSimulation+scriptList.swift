@@ -19,8 +19,8 @@ extension ClusterSimulation {
         case deathOfDestination
         /// A client changes sides of a partition in the middle of QoS 2 exchanges.
         case changeOfSides
-        /// The destination of a migration is isolated for a few seconds before it has replicated the session. Another
-        /// session with the same filter leaves its replica.
+        /// The destination of a migration is isolated for a few seconds before it has replicated the session.
+        /// Meanwhile, the client of another of its sessions, with the same filter, moves to the replica node.
         case migrationBeforePartition
         /// A node continues without a replica, dies, and returns after its outdated replica was promoted.
         case staleReplicaPromoted
@@ -32,7 +32,8 @@ extension ClusterSimulation {
         case earlyMarker
         /// A node responds to a claim, and declares the claimant dead before the response has arrived.
         case lostResponse
-        /// A node dies just after a member of a share group has left it, with messages that its replica still has.
+        /// A node dies just after a share group member has migrated away, while its replica still has that member's
+        /// messages.
         case migratedMember
         /// Messages for share groups are in flight to a node that is killed.
         case groupsAtDeath
@@ -122,15 +123,15 @@ extension ClusterSimulation {
         case deathDuringDeferral
         /// An idle node dies as soon as its lazy deletions must have been replicated.
         case deathAfterLazyWrite
-        /// A steady subscriber is slower than a publisher on another node.
+        /// A subscriber keeps acknowledging messages, but is slower than a publisher on another node.
         case slowSubscriber
         /// A link loses packets, or is reset, while a persistent client subscribes.
         case subscriptionOnLossyLink
-        /// All nodes stop gracefully, and take messages as they start again in the same order.
+        /// All nodes stop gracefully, and accept messages as they start again in the same order.
         case staggeredRestart
         /// An isolated node accepts messages, and restarts after a power failure and again after a graceful stop.
         case isolatedRestart
-        /// An isolated node takes more messages than a link holds.
+        /// An isolated node accepts more messages than a link's queue holds.
         case deepOutbox
         /// A partition lasts longer than the links keep a backlog.
         case longPartition
@@ -146,7 +147,7 @@ extension ClusterSimulation {
         case abandonedReplica
         /// A node discards sessions that were adopted, and then gets no routes from the adopting node.
         case restartAfterAdoption
-        /// The destination of a migration dies after the arriving session has taken messages for its share group.
+        /// The destination of a migration dies after the arriving session has queued messages for its share group.
         case arrivingMember
         /// A client acknowledges messages while another node is unresponsive and not yet declared dead.
         case unresponsiveBystander
@@ -168,7 +169,8 @@ extension ClusterSimulation {
         case willDuringStartup
         /// A replica cannot be promoted until its disk works again.
         case promotionOnFailingDisk
-        /// An isolated node has jobs for a node that leaves, and the only witness loses its member records.
+        /// An isolated node has jobs for a node that leaves, and the only node that saw it leave loses its member
+        /// records.
         case jobsAfterMissedDeparture
         /// An isolated node has jobs for a node that fails over and returns with an empty disk.
         case jobsAfterMissedFailover
@@ -180,7 +182,7 @@ extension ClusterSimulation {
         case rivalPromotions
         /// A new subscriber's shard stalls while a device's will and its next birth message wait in the mailbox.
         case willBehindReplay
-        /// A node restarts and takes messages while the promotion of its replica waits for a disk.
+        /// A node restarts and accepts messages while the promotion of its replica waits for a disk.
         case restartDuringPromotion
         /// A publisher is busy when a partition heals that has outlasted the backlog for an adopted session.
         case healAfterExpiredBacklog
@@ -208,13 +210,14 @@ extension ClusterSimulation {
         case twoProvisionalCopies
         /// A QoS 0 subscriber migrates to a node whose messages wait in the outbox.
         case migrationDuringMergeWait
-        /// A QoS 2 subscriber leaves such a node.
+        /// A QoS 2 subscriber migrates away from a node whose messages wait in the outbox.
         case departureDuringMergeWait
         /// A subscriber migrates to a node that restarts twice before a QoS 2 message is retransmitted.
         case arrivalBetweenRestarts
         /// The adopted copy of a QoS 1 member's session gives away a QoS 2 job that the original still has.
         case jobInBothCopies
-        /// A node that was wrongly declared dead later dies, before a subscriber that has left it has a QoS 2 message.
+        /// A node that was once wrongly declared dead dies before its QoS 2 message reaches a subscriber that has
+        /// migrated away.
         case deathAfterFalsePromotion
         /// A restarted node receives jobs for its former member before it knows the other members.
         case jobsForEmptyNode
@@ -224,12 +227,14 @@ extension ClusterSimulation {
         case restartBesideUnseenPromotion
         /// Without storage, the destination of a migration sends a QoS 2 message and dies before the source hears from it.
         case rollbackWithoutStorage
-        /// A restarted node loses its partner for 40 minutes, before that has adopted the sessions that it discarded.
+        /// A restarted node has discarded its sessions, and loses its partner for 40 minutes before the partner has
+        /// adopted them.
         case outageDuringAdoption
-        /// A node joins and takes messages after a member has failed, but before any node has declared it dead.
+        /// A node joins and accepts messages after a member has failed, but before any node has declared the member
+        /// dead.
         case joinBeforeDetection
 
-        /// Whether it simulates minutes, which needs the optimized build.
+        /// Whether the script simulates several minutes, which needs the optimized build.
         var isLong: Bool {
             switch self {
             case .groupsInLongOutage, .joinDuringLongOutage, .slowOrderlyRestarts, .longPartition: true

@@ -376,7 +376,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Connects a new client, which reconnects only when the script says so or has ended.
+    /// Connects a new client, which reconnects only when the script tells it to, or when the script has ended.
     @discardableResult
     func join(
         _ node: VirtualNode,

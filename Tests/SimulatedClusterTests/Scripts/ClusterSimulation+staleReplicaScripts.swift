@@ -5,7 +5,7 @@ import Protocol
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Scripts in which a failure leaves a node or replica with less than another disk has.
+/// Scripts in which a failure leaves a node or replica without data that another disk has.
 extension ClusterSimulation {
     /// The replica lacks a session, because its host was down or the primary had stopped using it.
     func promoteOldReplica(_ roles: Roles, isRestarted: Bool) {
@@ -49,7 +49,8 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
-    /// A missing marker delays the migration of a group's only member, which takes messages at its destination.
+    /// A missing marker delays the migration of a group's only member, whose session queues messages at its
+    /// destination.
     func dieWithArrivingMember(_ roles: Roles) {
         let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])
         let publisher = self.join(roles.replicaNode, isPersistent: false)

@@ -6,7 +6,7 @@ extension ClusterSimulation {
         self.seed % 8 == 3 && self.pair == nil && self.secondDeathAfter == nil && !self.migratesAtDeath
     }
 
-    /// MQTT 3.1.1 has no will delay, and its publishers cannot make messages expire.
+    /// Switches clients to MQTT 3.1.1, except those that need MQTT 5 for a will delay or to publish expiring messages.
     func downgradeSubscribers() {
         for client in self.clients where self.publishing[client.index].isEmpty && client.willDelaySeconds ?? 0 == 0 {
             client.version = .v311
@@ -22,7 +22,7 @@ extension ClusterSimulation {
         self.plan(in: 0...3_000) { [unowned self] in self.publishBurst() }
     }
 
-    /// Long and dense enough to start the commit window on a fast disk.
+    /// Publishes a burst that is long and dense enough to start the commit window on a fast disk.
     private func publishBurst() {
         guard let publisher = self.clients.first(where: { !self.publishing[$0.index].isEmpty }),
             let (topic, _) = self.publishing[publisher.index].first(where: { $0.qos == .atLeastOnce })

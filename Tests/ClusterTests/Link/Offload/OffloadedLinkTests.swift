@@ -91,7 +91,7 @@ struct OffloadedLinkTests {
     }
 
     @Test(
-        "a link still delivers all messages after its job window has filled behind a stalled worker",
+        "a link still delivers all messages after a stalled worker has made it reach its limit on pending jobs",
         arguments: ["a", "b"]
     )
     func stalledWorker(name: String) async throws {

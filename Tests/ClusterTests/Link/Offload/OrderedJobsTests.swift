@@ -33,7 +33,7 @@ struct OrderedJobsTests {
     }
 
     @Test(
-        "finished link jobs, even empty ones, count against the job window until their results are taken",
+        "finished link jobs, even empty ones, count against the limit on pending jobs until their results are taken",
         arguments: [(0, 64), (262_144, 4)]
     )
     func window(bytes: Int, count: Int) throws {

@@ -9,7 +9,7 @@ import Testing
 struct ParallelCompressionTests {
     private static var seeds: Range<UInt64> { 0..<TestEnvironment.scaled(4, full: 40) }
 
-    /// Random bytes, followed by repeated ones.
+    /// Returns `size` bytes that begin with random ones and end with a run of one repeated byte.
     private func piece(_ size: Int, _ generator: inout SplitMix64) -> ByteBuffer {
         var piece = ByteBuffer()
         for _ in 0..<size / (Bool.random(using: &generator) ? 8 : 64) { piece.writeInteger(generator.next()) }
@@ -41,7 +41,8 @@ struct ParallelCompressionTests {
         }
     }
 
-    /// Receives the bytes in pieces of random size. Like a link, it advances only after new bytes or a wake-up.
+    /// Feeds the bytes to a `LinkInput` in pieces of random size. As on a link, the input is advanced only after new
+    /// bytes or a wake-up.
     private func decompress(
         _ wire: ByteBuffer,
         isParallel: Bool,
@@ -138,7 +139,7 @@ struct ParallelCompressionTests {
     }
 
     @Test(
-        "parallel decompression expands highly compressed input only until its job window is full",
+        "parallel decompression expands highly compressed input only up to its limit on pending jobs",
         arguments: [true, false]
     )
     func bounded(isStream: Bool) throws {

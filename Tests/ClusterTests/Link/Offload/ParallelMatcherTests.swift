@@ -8,7 +8,7 @@ import Testing
 @testable import LocalBroker
 
 /// Each test runs within one task of the link loop, so no result of another loop can arrive.
-@Suite("Matching a link's frames ahead")
+@Suite("Matching a link's messages against routes on other loops")
 struct ParallelMatcherTests {
     private func run(routes: UInt32 = 0, _ body: @escaping @Sendable (LinkWorkers) throws -> Void) async throws {
         var configuration = BrokerConfiguration()

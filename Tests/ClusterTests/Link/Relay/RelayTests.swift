@@ -115,7 +115,7 @@ struct RelayTests {
         #expect(try await partition.b.seen().numbers.map(\.number) == Array(0..<sent))
         let link = try #require(try await partition.a.statistics().first { $0.peer == "b" })
         #expect(link.sender.lost == 0)
-        // Each cut looked like a death: first a reset, then a refused connection.
+        // Each partition looked like a death, with a reset and then a refused connection, but none was reported as one.
         #expect(try await partition.a.seen().dead == [])
         try await partition.stop()
     }
@@ -156,7 +156,7 @@ struct RelayTests {
         // b is blocked, so many messages are in flight when the direct connection is made.
         let gate = DispatchSemaphore(value: 0)
         async let held: Void = partition.b.run { _, _ in gate.wait() }
-        // The task above is awaited even after an error, so it must be released for the test to end.
+        // The child task `held` is awaited even after an error, so it must be unblocked for the test to end.
         defer { gate.signal() }
         let total: UInt64 = 50_000
         let batch = TestRecord.batch((0..<total).map { ($0, 0) })

@@ -15,7 +15,7 @@ struct LinkHandshakeTests {
         KeyRing.Key(bytes: [UInt8](repeating: UInt8($0), count: 32))
     }
 
-    /// Credentials with some of the keys above, in this order.
+    /// Returns credentials with the entries of `keys` at these indexes, in this order.
     private static func credentials(_ numbers: [Int]) throws -> LinkCredentials {
         var ring = KeyRing(Self.keys[numbers[0]])
         for number in numbers.dropFirst() { try ring.add(Self.keys[number]) }
@@ -343,7 +343,7 @@ private final class UnauthenticatedPeer: ChannelInboundHandler, Sendable {
             }
             .connect(to: address).get()
         outsider.connected.withLock { $0 = channel }
-        // With TLS this fails if there was no handshake.
+        // With TLS, the write fails if the handshake did not complete.
         if bytes.readableBytes > 0 { channel.writeAndFlush(bytes, promise: nil) }
         return outsider
     }

@@ -21,7 +21,7 @@ extension LinkShellTests {
         #expect(try await b.wait { _, _ in NIODeadline.now() > end })
         #expect(try await b.seen().messages == 0)
         #expect(try await a.seen().linkChanges == ["+b"])
-        // A new connection is held as well.
+        // Messages that arrive on a new connection wait as well.
         proxy.dropConnections()
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+b", "-b", "+b"] })
         #expect(try await b.seen().messages == 0)

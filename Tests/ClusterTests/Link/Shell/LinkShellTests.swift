@@ -10,7 +10,7 @@ import Testing
 
 @Suite("Links over real sockets", .serialized)
 struct LinkShellTests {
-    /// Two nodes; `a`'s link to `b` goes through a proxy that can cut it.
+    /// Starts two nodes. The link from `a` to `b` goes through a proxy that can reset it.
     func pair(
         configure: @Sendable @escaping (inout LinkConfiguration) -> Void = { _ in }
     ) async throws -> (a: RunningNode, b: RunningNode, proxy: PartitioningProxy) {
@@ -41,7 +41,7 @@ struct LinkShellTests {
             if first % 2_000 == 1_000 {
                 proxy.dropConnections()
                 cuts += 1
-                // The next cut must hit an open connection, so wait until something has come through this one.
+                // The next reset must hit an open connection, so wait until messages have arrived over the new one.
                 #expect(try await b.wait { seen, _ in UInt64(seen.messages) >= first + perTick })
             }
         }
@@ -140,7 +140,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("messages for an absent peer's persistent sessions are kept until it returns")
+    @Test("messages for an unreachable peer's persistent sessions are kept until it returns")
     func queuedForAbsentPeer() async throws {
         let a = try await RunningNode.start("a")
         let first = try await RunningNode.start("b")
@@ -177,7 +177,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("share group messages that an absent peer has not received are redispatched at once")
+    @Test("share group messages that a failed peer has not received are redispatched at once")
     func sharesOfThePeer() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
@@ -229,7 +229,7 @@ struct LinkShellTests {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
         try await a.meet("b", at: b.address)
-        // Refused: b does not know of a.
+        // The link is refused, because b does not know of a.
         #expect(
             try await a.wait { _, links in
                 links.first?.state
@@ -302,7 +302,7 @@ struct LinkShellTests {
         #expect(try await b.wait { seen, _ in seen.routes["a"] == ["x/#": 1] })
         #expect(try await a.wait { _, statistics in statistics.first?.tableAcknowledged == 1 })
         try await a.run { _, hub in
-            // More changes than the log holds.
+            // These changes are more than the table's log holds, so the peer needs a snapshot.
             for first in stride(from: 0, to: 50_000, by: 1_000) {
                 hub.ownTableChanged(
                     (first..<(first + 1_000)).map { number in
@@ -332,8 +332,8 @@ struct LinkShellTests {
         let all = Array(UInt64(0)..<600)
         #expect(try await a.wait { seen, _ in seen.retained == all })
         #expect(try await b.wait { seen, _ in seen.retained == all })
-        // Both had a hundred parts to send, and other tasks of the loop ran in between. On a busy machine the next part may
-        // be due before the task that counts turns.
+        // Each node had about a hundred parts to send, and let other tasks of its loop run in between. The limit is
+        // above one because, on a busy machine, the next part may be due before the task that counts turns.
         for node in [a, b] { #expect(try await node.seen().partsInTurnMax < 5) }
         try await a.stop()
         try await b.stop()

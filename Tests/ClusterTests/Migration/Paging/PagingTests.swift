@@ -4,7 +4,7 @@ import Testing
 
 @testable import DunlinClusterCore
 
-/// Node "n" and its peers "a" and "b". Its first claim has number 1.
+/// The migration core of node "n", which is linked to the peers "a" and "b". Its first claim has number 1.
 private struct PagingNode {
     var core = MigrationCore(name: "n", epoch: 0)
     var now = NIODeadline.uptimeNanoseconds(1_000_000_000)

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Cluster
 
-@Suite("Between the storage writer and the link loop")
+@Suite("Flow control between the storage writer and replication")
 struct ReplicationGateTests {
     private final class Passes: Sendable {
         private let passed = Atomic(0)
