@@ -17,7 +17,7 @@ import Darwin
 ///
 /// Owned by one `RouteTrie`; memory is freed by `destroy()`.
 struct EdgeTable {
-    /// Tag in the high half, child in the low; 0 is empty (no child has index 0).
+    /// Each slot has the tag in its high half and the child in its low half. 0 means empty, as no child has index 0.
     private(set) var slots: UnsafeMutablePointer<UInt64>
     /// The home of a tag is `tag >> shift`.
     private(set) var shift: UInt32

@@ -1,7 +1,7 @@
 /// The options of one subscription, packed as the routes carry them.
 package struct SubscriptionOptions: Hashable, Sendable {
-    /// Bits 0–1 QoS, bit 2 No Local, bit 3 Retain As Published, bit 4 the session is stored, bit 5 it outlives its
-    /// connection, bit 6 it needs no repeated messages, bit 7 it belongs to a bridge.
+    /// Bits 0–1 hold the QoS. Bits 2 to 7 are `noLocal`, `retainAsPublished`, `isStored`, `isPersistent`,
+    /// `needsNoRepeated` and `isBridge`.
     package var rawValue: UInt8
 
     package init(rawValue: UInt8) {
@@ -34,13 +34,13 @@ package struct SubscriptionOptions: Hashable, Sendable {
         set { self.rawValue = self.rawValue & ~0b1_0000 | (newValue ? 0b1_0000 : 0) }
     }
 
-    /// The session outlives its connection. For a peer: one of its sessions that want these messages does.
+    /// The session outlives its connection. For a peer, at least one of its subscribed sessions does.
     var isPersistent: Bool {
         get { self.rawValue & 0b10_0000 != 0 }
         set { self.rawValue = self.rawValue & ~0b10_0000 | (newValue ? 0b10_0000 : 0) }
     }
 
-    /// As `SessionState.needsNoRepeated`.
+    /// A copy of the session's `SessionState.needsNoRepeated`.
     var needsNoRepeated: Bool {
         get { self.rawValue & 0b100_0000 != 0 }
         set { self.rawValue = self.rawValue & ~0b100_0000 | (newValue ? 0b100_0000 : 0) }
@@ -62,8 +62,8 @@ package struct Route: Hashable, Sendable {
     /// Only while all routes of a peer are being replaced: 1 if the route is in the new set. Always 0 in a published
     /// table.
     var mark: UInt8 = 0
-    /// For a member of a share group: the number by which its session knows the subscription. For a peer in a group:
-    /// whether it has members without connected clients, and in which state. Else 0.
+    /// For a member of a share group, the subscription's number in the session's `ShareNumbers`. For a peer in a group,
+    /// the raw value of its `OfflineMembers`. Otherwise 0.
     package var share: UInt16 = 0
 
     package init(

@@ -17,7 +17,7 @@ package struct RouteMatches: ~Copyable {
     private var pending: UnsafeMutablePointer<Pending>
     private var levelCapacity: Int
 
-    /// Number of matching filters that have receivers. At 1 no subscriber can occur twice.
+    /// The number of matching filters that have receivers. If it is 1, no subscriber can occur twice.
     package private(set) var runCount = 0
     /// Number of routes in all runs.
     package private(set) var routeCount = 0
@@ -86,7 +86,8 @@ package struct RouteMatches: ~Copyable {
                     levelsKnown &+= 1
                 }
                 if pointer.pointee.singleLevel != 0 {
-                    // At most one is deferred for each level of the path, so `pending` is never longer than `levels`.
+                    // At most one node is deferred for each level of the path, so `pending` is never longer than
+                    // `levels`.
                     (self.pending + pendingCount).initialize(
                         to: Pending(node: pointer.pointee.singleLevel, level: UInt32(truncatingIfNeeded: level &+ 1))
                     )

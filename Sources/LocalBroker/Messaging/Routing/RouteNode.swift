@@ -67,14 +67,14 @@ struct RouteNode {
     var exact = RouteRun()
     /// Routes of the filter that ends here with `/#`. Matches this level too: "sport/#" matches "sport".
     var multiLevel = RouteRun()
-    /// The child for `+`; 0 for none. In a free node the next free one.
+    /// The child for `+`; 0 for none. In a free node, the index of the next free node.
     var singleLevel: UInt32 = 0
     var literals = LiteralChildren()
     /// 0 for the roots, `freeParent` for free nodes.
     var parent: UInt32
     var segmentLength: UInt32
-    /// A segment of up to sixteen bytes. For a longer one, its first eight bytes and the unit offset of the full
-    /// segment.
+    /// The two words hold a segment of up to sixteen bytes. For a longer segment, they hold its first eight bytes and
+    /// the unit offset of the full segment.
     var word0: UInt64
     var word1: UInt64
 

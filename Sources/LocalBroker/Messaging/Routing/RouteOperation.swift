@@ -2,15 +2,15 @@
 package enum OfflineMembers: UInt8, Sendable {
     case none = 0
     case waiting = 1
-    /// Their node is unreachable too, and may return.
+    /// The members' node is itself unreachable, and may return.
     case unreachable = 2
-    /// Their sessions have migrated from that node, which may know where they are now.
+    /// The members' sessions have migrated away from that node, which may know where they are now.
     case departed = 3
 }
 
 /// The combined interest of one node's sessions in a filter.
 package struct RouteInterest: Hashable, Sendable {
-    /// The highest QoS that one of them wants.
+    /// The highest QoS that any of the sessions wants.
     package var qos: UInt8
     /// Whether a persistent session subscribes at QoS 1 or 2. It must receive every message that was acknowledged to
     /// its publisher.
@@ -37,7 +37,7 @@ package struct RouteInterest: Hashable, Sendable {
 
 /// A change in the combined subscriptions of this node's sessions. Peers' routes do not count.
 package struct RouteChange: Sendable, Equatable {
-    /// An ordinary filter, or the whole one of a share group, `$share/…` included.
+    /// An ordinary filter, or a share group's whole filter including `$share/…`.
     package var filter: [UInt8]
     /// `nil` if no session is subscribed any more.
     package var interest: RouteInterest?

@@ -13,7 +13,7 @@ extension RouteTrie {
     /// The number of swept nodes that count as one change against the budget.
     private static let sweptNodesPerUnit = 16
 
-    /// Applies operations from the cursor on until the budget (in changes of one route) is used up.
+    /// Applies operations, starting at the cursor, until the budget is used up. Each changed route costs one unit.
     ///
     /// Both copies go through the same operations in the same order, so they are equal after each batch.
     ///

@@ -61,7 +61,7 @@ extension RouteTrie {
         return interest
     }
 
-    /// Adds the route, or replaces the one of the same subscriber.
+    /// Adds the route, or replaces the subscriber's existing route.
     func put(_ route: Route, at location: RunLocation) {
         let run = self.run(at: location)
         if let position = self.find(route.subscriber, in: run.pointee) {

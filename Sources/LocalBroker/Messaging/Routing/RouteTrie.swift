@@ -28,7 +28,7 @@ final class RouteTrie {
     let seed: UInt64
     @exclusivity(unchecked) var nodes: UnsafeMutablePointer<RouteNode>
     @exclusivity(unchecked) var nodeCapacity: Int
-    /// Nodes ever used, free ones and the three fixed ones (null and two roots) included.
+    /// The number of nodes ever used, including free nodes, the null node and the two roots.
     @exclusivity(unchecked) var nodeCount: UInt32 = 0
     @exclusivity(unchecked) private var freeNode: UInt32 = 0
     @exclusivity(unchecked) var edges = EdgeTable()
@@ -61,7 +61,7 @@ final class RouteTrie {
         self.nodeCapacity * MemoryLayout<RouteNode>.stride + self.edges.bytes + self.pool.bytes + self.groups.bytes
     }
 
-    /// What a reader needs, as plain pointers; valid until the next change.
+    /// Plain pointers to the trie's arrays, for readers. They are valid until the next change.
     var view: RouteTrieView {
         RouteTrieView(
             seed: self.seed,
@@ -76,7 +76,7 @@ final class RouteTrie {
 
     // MARK: Filters
 
-    /// The place of a run: a filter's last node, or a share group, and which of its runs.
+    /// Identifies a run by its owner, which is a filter's last node or a share group, and by its kind.
     struct RunLocation {
         enum Kind {
             case exact
@@ -103,7 +103,7 @@ final class RouteTrie {
         var isFilter: Bool { self.kind == .exact || self.kind == .multiLevel }
     }
 
-    /// Finds the filter's place, and creates missing nodes if `making` is true.
+    /// Finds the location of the filter's run, and creates missing nodes if `making` is true.
     func location(of filter: [UInt8], making: Bool) -> RunLocation? {
         filter.withUnsafeBytes { bytes in
             guard let base = bytes.baseAddress, !bytes.isEmpty else {
@@ -150,7 +150,7 @@ final class RouteTrie {
         }
     }
 
-    /// The filter that leads to the place.
+    /// Reconstructs the filter whose run is at `location`.
     func filter(of location: RunLocation) -> [UInt8] {
         var path: [UInt32] = []
         var node = location.node

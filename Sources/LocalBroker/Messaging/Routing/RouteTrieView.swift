@@ -6,7 +6,7 @@ import Musl
 import Darwin
 #endif
 
-/// A copy of the table as plain pointers: what the walk needs and nothing that is reference-counted.
+/// Plain pointers into one copy of the table, so that matching a topic needs no reference counting.
 ///
 /// Valid while the copy is not changed.
 struct RouteTrieView {

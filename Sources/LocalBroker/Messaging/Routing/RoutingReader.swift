@@ -3,10 +3,10 @@ import Synchronization
 /// Records which copy a reader is in. It has its own cache lines, because the reader writes it twice per tick and only
 /// the writer reads it.
 final class ReaderState: Sendable {
-    // 128 bytes on both sides: processors fetch lines in pairs.
+    // There are 128 bytes of padding on both sides, because processors fetch cache lines in pairs.
     private let before: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
     private let before2: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
-    /// 0 outside, otherwise 1 + the index of the copy.
+    /// 0 while the reader is outside the table, otherwise 1 + the index of the copy that it is in.
     let inside = Atomic<Int>(0)
     private let after: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
     private let after2: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
@@ -14,8 +14,8 @@ final class ReaderState: Sendable {
 
 /// One event loop's access to the routing table.
 ///
-/// Entered once for each read or tick, so its two atomic stores are shared by all publishes of it. Between `enter` and
-/// `leave` the table does not change for this reader.
+/// The reader enters once per read or tick, so all publishes in that time share the cost of its two atomic stores.
+/// Between `enter` and `leave` the table does not change for this reader.
 ///
 /// Owned by the shard's event loop.
 package final class RoutingReader {
@@ -29,7 +29,7 @@ package final class RoutingReader {
         self.state = state
     }
 
-    /// Enters the published copy. Not to be nested.
+    /// Enters the published copy. Calls must not be nested.
     package func enter() {
         precondition(self.view == nil, "The reader is inside already")
         // Either the writer sees this store, or the reader sees the writer's switch. `RoutingTable` has the proof.
@@ -46,8 +46,8 @@ package final class RoutingReader {
         self.copy = copy
     }
 
-    /// Leaves the table, which invalidates the pointers from `match`. If the writer is waiting for readers, this
-    /// continues its work, so callbacks of `apply` may run here.
+    /// Leaves the table, which invalidates the pointers from `match`. If the writer is waiting for readers, this call
+    /// resumes the writer's work, so callbacks of `apply` may run here.
     package func leave() {
         precondition(self.view != nil, "The reader is not inside")
         self.view = nil
@@ -57,13 +57,14 @@ package final class RoutingReader {
     }
 
     /// Readers with the same generation see the same routes to sessions. A table with only one reader does not count
-    /// generations. Precondition: inside.
+    /// generations. The reader must be inside the table.
     var sessionGeneration: UInt64 {
         guard let copy = self.copy else { preconditionFailure("The reader is not inside") }
         return self.table.sessionGeneration(ofCopy: copy)
     }
 
-    /// Finds the receivers of a topic. Precondition: inside; the topic is valid, hence not empty and without wildcards.
+    /// Finds the receivers of a topic. The reader must be inside the table, and the topic must be valid: not empty and
+    /// without wildcards.
     package func match(topic: UnsafeRawBufferPointer, into matches: inout RouteMatches) {
         guard let view = self.view else {
             preconditionFailure("The reader is not inside")
@@ -75,7 +76,7 @@ package final class RoutingReader {
         matches.collect(view, topic: base, count: topic.count)
     }
 
-    /// The members of a group that a match has named. Precondition: inside.
+    /// The members of a group that `match` has returned. The reader must be inside the table.
     @inline(__always)
     package func members(ofGroup number: UInt32) -> ShareMembers {
         guard let view = self.view else {
@@ -89,7 +90,7 @@ package final class RoutingReader {
         )
     }
 
-    /// The whole filter of a group that a match has named. Precondition: inside.
+    /// The whole filter of a group that `match` has returned. The reader must be inside the table.
     package func filter(ofGroup number: UInt32) -> [UInt8] {
         self.copy.flatMap { self.table.filter(ofGroup: number, inCopy: $0) } ?? []
     }

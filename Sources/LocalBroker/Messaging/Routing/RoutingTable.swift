@@ -2,8 +2,9 @@ import Synchronization
 
 /// Maps filters to their receivers: this node's sessions and its peers.
 ///
-/// Two equal copies ("left-right"). Readers walk the published copy without locks; the writer applies a batch of
-/// changes to the other one, publishes it, waits until nobody is inside the old one, and replays the batch there.
+/// The table keeps two equal copies (the "left-right" technique). Readers walk the published copy without locks. The
+/// writer applies a batch of changes to the other copy, publishes it, waits until no reader is inside the old copy, and
+/// replays the batch there.
 ///
 /// **The writer has no thread.** `apply` queues a batch, and a caller that finds the writer idle acts as the writer
 /// until the queue is empty. It never blocks on readers. If one is still inside the old copy, the work is suspended,
@@ -47,7 +48,7 @@ package final class RoutingTable: @unchecked Sendable {
 
     /// - Parameters:
     ///   - readers: number of event loops that read.
-    ///   - seed: secret of the process; see `TopicSegment`.
+    ///   - seed: the process's secret hash seed; see `TopicSegment`.
     package init(readers: Int, seed: UInt64) {
         self.left = RouteTrie(seed: seed)
         self.right = RouteTrie(seed: seed)
@@ -68,9 +69,9 @@ package final class RoutingTable: @unchecked Sendable {
         }
     }
 
-    /// A table that one thread reads, in one copy.
+    /// Creates a single-copy table, which only one thread may read.
     ///
-    /// - Parameter seed: secret of the process; see `TopicSegment`.
+    /// - Parameter seed: the process's secret hash seed; see `TopicSegment`.
     package init(onlyReader: OnlyReader, seed: UInt64) {
         self.left = RouteTrie(seed: seed)
         self.right = self.left
@@ -130,8 +131,8 @@ package final class RoutingTable: @unchecked Sendable {
         self.advance()
     }
 
-    /// Applies a batch before it returns, if that is possible: the caller is the only reader and is outside of the table,
-    /// the batch is short, and no other one waits. That spares the callbacks, which cost more than a change.
+    /// Applies a batch synchronously if the caller is the only reader and is outside the table, the batch is short, and
+    /// no other batch is waiting. This avoids the callbacks, which cost more than a change.
     ///
     /// - Returns: false if nothing was done.
     func applyAtOnce(_ operations: [RouteOperation]) -> Bool {
@@ -158,7 +159,7 @@ package final class RoutingTable: @unchecked Sendable {
     /// Reports all further changes to this node's own routes, in order. Each change is reported when its batch is
     /// published, before that batch's `published` callback. Without an observer, no changes are recorded.
     ///
-    /// Takes time in proportion to the table. The writer waits for it, but no reader does, and no caller of `apply`.
+    /// Takes time in proportion to the table. It delays the writer, but blocks neither readers nor callers of `apply`.
     ///
     /// - Parameter onChange: called under the writer's lock, so it must only post somewhere, and must not call the
     ///   table.
@@ -174,7 +175,7 @@ package final class RoutingTable: @unchecked Sendable {
         return routes
     }
 
-    /// What this node's own sessions subscribe to, as published.
+    /// The subscriptions of this node's own sessions in the published copy.
     package func ownRoutes() -> [RouteChange] {
         let routes = self.writer.withLock { _ in
             self.copy(self.active.load(ordering: .sequentiallyConsistent)).ownRoutes()
@@ -208,7 +209,7 @@ package final class RoutingTable: @unchecked Sendable {
         index == 0 ? self.left.view : self.right.view
     }
 
-    /// For a reader that is inside the copy.
+    /// The number of the group with this whole filter. The caller must be a reader that is inside the copy.
     func group(_ filter: [UInt8], inCopy index: Int) -> UInt32? {
         self.copy(index).groups.number(of: filter)
     }
@@ -221,8 +222,9 @@ package final class RoutingTable: @unchecked Sendable {
         self.copy(index).groups.filter(of: number)
     }
 
-    /// The writer sets the flag before it looks at the readers, and the reader has stored its state before it looks at
-    /// the flag, all sequentially consistent: one of the two sees the other.
+    /// Resumes the writer if it is waiting. The writer sets `isWaiting` before it checks the readers, and a reader
+    /// stores its state before it checks `isWaiting`. All of these are sequentially consistent, so at least one side
+    /// sees the other's store.
     @inline(__always)
     func readerLeft() {
         if self.isWaiting.load(ordering: .sequentiallyConsistent) {

@@ -12,13 +12,13 @@ struct RoutingWriter {
         case idle
         /// The batch goes into the unpublished copy.
         case applying
-        /// Published; readers may still be inside the old copy.
+        /// The batch is published, but readers may still be inside the old copy.
         case draining
         /// The batch goes into the old copy.
         case replaying
     }
 
-    /// What a run of the writer leaves to be done without the lock.
+    /// The work that remains after a run of the writer, to be done once the lock is released.
     struct Outcome {
         var callbacks: [@Sendable () -> Void] = []
         /// Batches that are in both copies now.
@@ -75,7 +75,7 @@ struct RoutingWriter {
         copy.apply(self.operations, cursor: &self.cursor, budget: &budget, changes: &self.changes)
     }
 
-    /// All phases for a table of one copy. Returns false if the batch is too long for one step.
+    /// Runs all phases at once for a single-copy table. Returns false if the batch is too long for one step.
     func applyAll(_ operations: [RouteOperation], to copy: RouteTrie) -> Bool {
         guard operations.count <= self.changesMax else { return false }
         var (cursor, budget) = (RouteCursor(), Int.max)

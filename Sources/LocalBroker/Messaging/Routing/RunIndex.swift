@@ -48,7 +48,7 @@ struct RunIndex {
         return nil
     }
 
-    /// Precondition: not in the index.
+    /// Precondition: the subscriber is not in the index yet.
     func insert(_ subscriber: SubscriberID, position: Int) {
         var slot = self.home(of: subscriber)
         while self.positions[slot] != 0 {
@@ -57,7 +57,7 @@ struct RunIndex {
         self.positions[slot] = UInt32(position + 1)
     }
 
-    /// The subscriber's route is about to move to `position`. Called while it is still at its old one.
+    /// Records that the subscriber's route will move to `position`. Must be called before the route moves.
     func update(_ subscriber: SubscriberID, position: Int) {
         guard let slot = self.slot(of: subscriber) else {
             preconditionFailure("A route is missing in its run's index")
@@ -65,7 +65,7 @@ struct RunIndex {
         self.positions[slot] = UInt32(position + 1)
     }
 
-    /// Called while the route is still at its position.
+    /// Must be called before the subscriber's route is removed from the run.
     func remove(_ subscriber: SubscriberID) {
         guard var hole = self.slot(of: subscriber) else {
             preconditionFailure("A route is missing in its run's index")

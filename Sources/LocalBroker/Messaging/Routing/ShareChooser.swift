@@ -12,9 +12,9 @@ import Darwin
 ///
 /// Owned by one event loop.
 struct ShareChooser {
-    /// What the choice depends on besides the group.
+    /// The inputs to a choice, other than the group itself.
     struct Request {
-        /// Chooses the member if the strategy is a hash.
+        /// The hash by which the hashing strategies choose the member.
         var key: UInt32 = 0
         /// Choose only among this node's own members.
         var isOwnOnly = false
@@ -22,7 +22,7 @@ struct ShareChooser {
         var isForwarded: Bool = false
     }
 
-    /// Identify the nodes, so that all nodes can make the same choice.
+    /// Hashes that identify the nodes, so that all nodes can make the same choice.
     struct NodeHashes: Sendable {
         var own: UInt64 = 0
         /// By peer slot.
@@ -46,7 +46,7 @@ struct ShareChooser {
         self.start = UInt32(truncatingIfNeeded: start)
     }
 
-    /// With these strategies, a busy member must not lose its messages to another one.
+    /// Whether the strategy ties messages to one member, so that they must not move to another when it is busy.
     var hasAffinity: Bool { [.sticky, .hashClient, .hashTopic].contains(self.strategy) }
 
     /// - Parameters:

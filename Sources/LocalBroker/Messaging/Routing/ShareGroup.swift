@@ -8,7 +8,7 @@ struct ShareGroup {
     var offline = RouteRun()
     /// The peers that have members, with one route per peer.
     var peers = RouteRun()
-    /// The node of the filter; in a free group the number of the next free one.
+    /// The trie node of the group's filter. In a free group, the number of the next free group.
     var node: UInt32
     /// 1 if the filter ends with `/#`.
     var isMultiLevel: UInt32

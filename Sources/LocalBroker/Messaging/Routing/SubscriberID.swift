@@ -5,7 +5,7 @@ package struct SubscriberID: Hashable, Sendable {
     package enum Kind: UInt8, Sendable {
         case session = 0
         case peer = 1
-        /// One member of a shared subscription, chosen for each message; the slot is the group's number.
+        /// A share group, of which one member is chosen for each message. The slot is the group's number.
         case group = 2
     }
 

@@ -1,4 +1,4 @@
-/// One level of a topic or filter: where it is, and its first sixteen bytes, zero-padded.
+/// One level of a topic or filter: its position, and its first sixteen bytes padded with zeros.
 ///
 /// One pass, eight bytes at a time, both finds the separator and loads the bytes for comparison and hashing.
 struct TopicSegment {

@@ -60,13 +60,13 @@ struct UnitPool {
         self.heads[sizeClass] != 0 || self.used + Self.size(ofClass: sizeClass) <= self.capacity
     }
 
-    /// More than a third of what was handed out lies in free lists: compacting is better than growing.
+    /// Whether more than a third of the used units are in free lists, so that compacting is better than growing.
     var isFragmented: Bool { self.free * 3 > self.used }
 
     /// Most of the memory is not in use.
     var isWasteful: Bool { self.capacity > 4096 && self.liveUnits * 8 < self.capacity }
 
-    /// An empty pool with room for this one's live blocks and half as much again.
+    /// Creates an empty pool with room for 1.5 times this pool's live blocks, plus `extraUnits`.
     func makeReplacement(extraUnits: Int) -> UnitPool {
         let units = self.liveUnits + self.liveUnits / 2 + extraUnits
         return UnitPool(capacity: max(Self.capacityMin, units))
@@ -117,7 +117,7 @@ struct UnitPool {
     }
 }
 
-/// `free` is also the name of a member above.
+/// Calls the C function `free`, which a member of the same name hides inside `UnitPool`.
 private func releaseMemory(_ pointer: UnsafeMutableRawPointer) {
     free(pointer)
 }

@@ -4,7 +4,7 @@ import Glibc
 import Darwin
 #endif
 
-/// The process's memory and its limits. Linux only; elsewhere nothing is known and nothing limited.
+/// The process's memory use and limits. They are known only on Linux; elsewhere no limit applies.
 package enum ProcessMemory {
     /// Resident memory in bytes; nil if the system does not report it.
     static func residentBytes() -> Int? {
@@ -14,7 +14,7 @@ package enum ProcessMemory {
         return pages * Self.pageSize
     }
 
-    /// The most that the process can have: the lowest of its control groups' limits and the machine's memory.
+    /// The most memory that the process can use: the lowest of its control groups' limits and the machine's memory.
     static func limitBytes() -> Int? {
         let own = Self.read("/proc/self/cgroup").map(Self.limitFiles(cgroups:)) ?? []
         // In a container the group's path may be the host's. Then the files are at the root.
@@ -36,7 +36,7 @@ package enum ProcessMemory {
         return value
     }
 
-    /// Asks the allocator to return free memory to the system. May take long, so not on an event loop.
+    /// Asks the allocator to return free memory to the system. It can be slow, so do not call it on an event loop.
     static func trim() {
         #if canImport(Glibc)
         // The Glibc module does not export this function. Its parameter is the number of bytes to keep.

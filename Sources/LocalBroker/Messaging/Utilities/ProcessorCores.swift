@@ -9,7 +9,7 @@ import Darwin
 /// How many cores the process can use. It is limited by the cores it may run on, and by the quotas of its control
 /// groups, which `CPUQuota=` of systemd and `--cpus` of Docker set.
 enum ProcessorCores {
-    /// Determined once. After a change of the quota the node must be restarted.
+    /// The number of usable cores. It is determined once, so a changed quota takes effect only after a restart.
     static let available = Self.count(
         allowed: Self.allowed() ?? System.coreCount,
         quotas: Self.quotaTexts().compactMap(Self.cores(quota:))

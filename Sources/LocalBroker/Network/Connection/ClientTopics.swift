@@ -53,7 +53,7 @@ struct ClientTopics {
         return outgoing
     }
 
-    /// The result of `withAlias` was sent, so the client learns a new alias.
+    /// Records that the result of `withAlias` was sent, so that the client now knows any new alias in it.
     mutating func onSent(_ outgoing: MessageView, _ header: PublishHeader) {
         guard header.topicAlias != 0, !outgoing.topic.isEmpty else { return }
         self.outboundAliases?.commit(header.topicAlias, outgoing.topic)

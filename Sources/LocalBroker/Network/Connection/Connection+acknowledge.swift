@@ -72,7 +72,7 @@ extension Connection {
         }
     }
 
-    /// Sends all acknowledgements up to the first that still has to wait.
+    /// Sends the queued acknowledgements in order, stopping at the first one that still has to wait.
     func releaseAcknowledgements() {
         self.releasePublishAcks()
         while self.isOpen, let entry = self.releases.popReady(storeAgain: { self.shard.awaitStorage(for: self) }) {

@@ -62,8 +62,8 @@ extension Connection {
         return false
     }
 
-    /// QoS 0 messages are appended even while the socket is full, so the buffer may never become empty. Queued messages
-    /// can therefore join them, up to half of the undelivered bytes.
+    /// Whether a queued message may be appended although the socket is full. QoS 0 messages are appended regardless, so
+    /// the buffer may never empty. Queued messages may therefore make up as much as half of the undelivered bytes.
     @inline(never)
     private func acceptsAfterUnpaced() -> Bool {
         guard self.core.phase == .connected, !self.isParked, !self.isBridgeLink,
@@ -96,7 +96,7 @@ extension Connection {
     @inline(__always)
     func paced<Result>(_ body: () -> Result) -> Result {
         let before = self.backlog
-        // A full buffer may have dropped older messages instead.
+        // The backlog can shrink, because a full buffer may drop older messages.
         defer { self.pacer.onPaced(bytes: max(0, self.backlog &- before)) }
         return body()
     }

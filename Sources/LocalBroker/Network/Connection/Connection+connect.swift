@@ -129,7 +129,7 @@ extension Connection {
 
     /// Refuses a client whose CONNECT was well-formed, and logs why.
     ///
-    /// - Parameter connect: that CONNECT, if the client is not being authenticated yet.
+    /// - Parameter connect: the client's CONNECT packet, if authentication has not begun yet.
     func refuse(
         _ reason: ReasonCode,
         _ explanation: String,
@@ -147,8 +147,8 @@ extension Connection {
     func refuseConnect(_ error: ProtocolError) {
         self.shard.statistics.connectionsRefused += 1
         self.noteRefused(error.reason)
-        // A client of an unknown version cannot know our reason codes, but all versions understand that of MQTT 3.1.1.
-        // [MQTT3-3.1.2-2]
+        // A client of an unknown version cannot know our reason codes, but all versions understand the MQTT 3.1.1
+        // return code. [MQTT3-3.1.2-2]
         let version: ProtocolVersion = error.reason == .unsupportedProtocolVersion ? .v311 : self.version
         if error.reason == .unsupportedProtocolVersion || error.reason == .clientIdentifierNotValid
             || version == .v5
@@ -210,7 +210,7 @@ extension Connection {
 struct AcceptedConnect {
     var isCleanStart: Bool = false
     var keepAlive: UInt16 = 0
-    /// The keep-alive is not the one that the client asked for.
+    /// Whether the broker has replaced the keep alive that the client requested.
     var isKeepAliveOurs = false
     /// How many QoS 1 and 2 messages may be in flight to the client.
     var window = 0

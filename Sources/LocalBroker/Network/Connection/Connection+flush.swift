@@ -2,12 +2,13 @@ import NIOCore
 
 /// Writes the send buffer to the socket. NIO gets only one piece at a time, and reports when there is room again.
 extension Connection {
-    /// The size of a piece after a partial direct write, and with a handler such as TLS in the pipeline.
+    /// The size of the piece that NIO gets after a partial direct write. With a handler such as TLS in the pipeline,
+    /// `pipelinePieceBytes` applies instead.
     private static let pieceBytes = 64 * 1024
     private static let pipelinePieceBytes = 256 * 1024
 
-    /// How long messages for the web console are collected. A write for each would slow down other clients, and nobody
-    /// would see the difference.
+    /// How long messages for the web console are collected before they are written. A write per message would slow down
+    /// other clients, and the delay is not noticeable.
     static let pace = TimeAmount.milliseconds(50)
 
     func flushAtEndOfTick() {
@@ -94,7 +95,7 @@ extension Connection {
         }
     }
 
-    /// The send buffer is large. If the client keeps up, it is flushed after the current publish.
+    /// Handles a send buffer that has grown large. If the client keeps up, it is flushed after the current publish.
     func onLargeOutbound() {
         if self.isWritable {
             self.shard.flushes.addOverdue(self)

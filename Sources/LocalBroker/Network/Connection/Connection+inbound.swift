@@ -63,7 +63,7 @@ extension Connection {
         return true
     }
 
-    /// Packets that are rare enough to be decoded as values.
+    /// Handles the packets that are rare enough to be decoded into `Packet` values.
     private func onControl(_ packet: Packet) throws(ProtocolError) {
         switch packet {
         case .connect(let connect):
@@ -97,7 +97,8 @@ extension Connection {
         return try self.take(publish, message, session)
     }
 
-    /// Handles a message with a topic alias, a `$` topic or a disallowed character, or of a listener with a policy for it.
+    /// Handles a message that has a topic alias, a `$` topic or a disallowed character, or to which a listener policy
+    /// applies.
     private func onUncommonPublish(
         _ publish: PublishView,
         _ message: MessageView,
@@ -281,8 +282,8 @@ extension Connection {
         message.topic = self.shard.buffers.topic(ofAlias: topic)
     }
 
-    /// Drops a message, and tells an MQTT 5 client why. MQTT 3 cannot refuse a message, so there it is acknowledged.
-    /// [MQTT3-3.3.5-2]
+    /// Drops a message, and tells an MQTT 5 client why. MQTT 3 cannot refuse a message, so an MQTT 3 client gets a
+    /// normal acknowledgement. [MQTT3-3.3.5-2]
     func refuse(_ packet: PublishedPacket, _ reason: ReasonCode, _ explanation: String? = nil) {
         guard packet.qos != .atMostOnce else { return }
         let kind: AckKind = packet.qos == .atLeastOnce ? .pubAck : .pubRec
@@ -385,7 +386,7 @@ extension Connection {
         }
     }
 
-    /// Fails if the message waits for another kind of acknowledgement: the client would never finish it.
+    /// Throws if the message awaits a different kind of acknowledgement, because the client would never complete it.
     private func checkKind(of ack: AckView, _ session: Session) throws(ProtocolError) {
         guard let due = session.state.queue.kindDue(insteadOf: ack.kind, ack.packetID) else { return }
         throw ProtocolError(
@@ -396,8 +397,8 @@ extension Connection {
         )
     }
 
-    /// Sends PUBREL, for a stored message only once its PUBREC is stored. PUBREL makes the client forget the message,
-    /// so it must never be sent again.
+    /// Sends PUBREL. For a stored message, it first waits until the PUBREC is stored: PUBREL makes the client forget
+    /// the message, so the message must never be sent again.
     func release(_ packetID: UInt16, isStored: Bool) {
         if isStored {
             self.holdRelease(.pubRel, packetID, .success)
@@ -406,8 +407,8 @@ extension Connection {
         }
     }
 
-    /// Sends PUBCOMP, for a stored session only once the receipt's deletion is stored. The client may reuse the
-    /// identifier as soon as it has PUBCOMP.
+    /// Sends PUBCOMP. For a stored session, it first waits until the receipt's deletion is stored, because the client
+    /// may reuse the identifier as soon as it has PUBCOMP.
     private func complete(_ packetID: UInt16, isKnown: Bool, _ session: Session) {
         let reason: ReasonCode = isKnown ? .success : .packetIdentifierNotFound
         guard session.state.storedNumber != 0 else { return self.acknowledge(.pubComp, packetID, reason) }

@@ -5,14 +5,14 @@ import Protocol
 extension Connection {
     // MARK: Connecting
 
-    /// Counts the connection against the limits. If one is far exceeded, the connection is closed at once. Otherwise a
-    /// client that exceeds a limit is refused after its CONNECT.
+    /// Counts the connection against the connection limits. If a limit is far exceeded, the connection is closed at
+    /// once. Otherwise a client that exceeds a limit is refused after its CONNECT.
     func enter() {
         guard !self.isBridgeLink else { return }
         self.admission = AdmissionTicket(entering: self.shard.shared.admission, through: self.listener)
         guard self.admission?.limit == .accept else { return }
         self.shard.note(.accept, self.metadata)
-        // Do not close it while the channel is being set up: the listener would report an error.
+        // Closing is deferred until the channel has been set up, because the listener would otherwise report an error.
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.eventLoop.execute { bound.value.close() }
     }
@@ -22,8 +22,8 @@ extension Connection {
         self.admission.take()?.leave(self.shard.shared.admission, through: self.listener)
     }
 
-    /// The limit, if any, that prevents this connection regardless of its user. It is checked before authentication,
-    /// because that is cheaper.
+    /// The limit, if any, that prevents this connection regardless of its user. Limits are checked first because they
+    /// are cheaper than authentication.
     func limitReached(by connect: Connect) -> Limit? {
         if let limit = self.admission?.limit { return limit }
         if self.shard.limits.refusesClients, !self.resumesSession(connect) { return .memory }
@@ -40,7 +40,7 @@ extension Connection {
 
     /// Sends CONNACK with the limit's reason code, or the nearest MQTT 3 return code, and closes the connection.
     ///
-    /// - Parameter connect: that CONNECT, if the client is not being authenticated yet.
+    /// - Parameter connect: the client's CONNECT packet, if authentication has not begun yet.
     func refuse(_ limit: Limit, of connect: Connect? = nil) {
         self.shard.statistics.connectionsRefused += 1
         self.noteRefused(limit.reason, connect)
@@ -51,7 +51,7 @@ extension Connection {
 
     // MARK: Publishing
 
-    /// After a read: pauses reading from a client that sends faster than it may.
+    /// Charges a read to the client's rate limits, and pauses reading if the client has exceeded them.
     func holdRate(bytes: Int, messages: UInt64) {
         guard let rate = self.rate else { return }
         let delay = rate.spend(messages: Int(messages), bytes: bytes, now: self.shard.now)
@@ -87,7 +87,7 @@ extension Connection {
         self.rate = self.isBridgeLink ? nil : ClientRate(self.shard.configuration, now: self.shard.now)
     }
 
-    /// Messages for the client were dropped.
+    /// Counts messages for this client that were dropped.
     func noteDropped(_ cause: DroppedMessages.Cause, _ count: Int = 1) {
         self.traffic.droppedMessages &+= UInt64(count)
         if let session = self.session { self.shard.noteDropped(count, of: session, cause) }

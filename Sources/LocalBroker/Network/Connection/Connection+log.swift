@@ -4,7 +4,7 @@ import Protocol
 import Support
 import Synchronization
 
-/// Log lines about a client. None is composed before it is certain that it will be written.
+/// Log lines about a client. A line's text is built only if the line will be written.
 extension Connection {
     /// Logs what the client did, unless clients have caused too many lines.
     ///
@@ -89,7 +89,8 @@ extension Connection {
 }
 
 extension SocketAddress {
-    /// A listener on all addresses sees an IPv4 client as `::ffff:10.0.0.50`.
+    /// The address as text, with an IPv4-mapped address such as `::ffff:10.0.0.50` shown as plain IPv4. A listener on
+    /// all addresses sees IPv4 clients in the mapped form.
     fileprivate var unmappedDescription: String {
         guard let host: String = self.ipAddress, host.hasPrefix("::ffff:"), let port: Int = self.port else {
             return self.plainDescription

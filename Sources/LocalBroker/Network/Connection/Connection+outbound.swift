@@ -145,7 +145,8 @@ extension Connection {
         if session.mayBeReplaying { self.pumpRetained() }
     }
 
-    /// Frees the packet identifiers that only another session of the client had in use. They stay owed until PUBCOMP.
+    /// Sends PUBREL for the packet identifiers that only another session of the client had in use. They remain in
+    /// `owedReleases` until PUBCOMP arrives.
     func sendOwedReleases() {
         guard let session = self.session, session.state.owedReleases.count > 0, !self.isParked else { return }
         for packetID in session.state.owedReleases.all {
@@ -213,8 +214,8 @@ extension Connection {
             || self.topics.changesOutgoing && self.topics.unmounted(message) == nil
         {
             self.noteDiscarded(entry, .notAuthorized)
-            // The client may have received it before, and would mistake the next message with its identifier for a
-            // duplicate.
+            // The client may already have received this message. Without PUBREL, it would mistake the next message with
+            // the same identifier for a duplicate.
             if isDuplicate, entry.qos == .exactlyOnce {
                 _ = self.releasedUnknown.insert(entry.packetID)
                 self.acknowledge(.pubRel, entry.packetID, .success)

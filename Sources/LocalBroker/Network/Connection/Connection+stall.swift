@@ -47,12 +47,13 @@ extension Connection {
         self.shard.eventLoop.scheduleTask(in: time) { bound.value.endStall(reason) }
     }
 
-    /// Keeps the client's next PUBLISH from overtaking its change of subscriptions, which another thread may be applying.
+    /// Pauses reading until the client's subscription change is published, so that its next PUBLISH cannot overtake the
+    /// change. Another thread may be applying it.
     func stallUntilRoutesArePublished() {
         guard self.beginStall() else { return }
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
-        // Batches are published in order.
+        // Batches are published in order, so this empty batch is published after the client's change.
         self.shard.shared.routes.apply(
             [],
             published: { mailbox.post(.command { _ in bound.value.endStall(.routeChange) }) }

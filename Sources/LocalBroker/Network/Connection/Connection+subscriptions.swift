@@ -1,8 +1,8 @@
 import NIOCore
 import Protocol
 
-/// SUBSCRIBE and UNSUBSCRIBE. They are acknowledged when all publishers see the new routes: after SUBACK the client
-/// gets every message.
+/// SUBSCRIBE and UNSUBSCRIBE. They are acknowledged once all publishers see the new routes, so that the client gets
+/// every message that is published after SUBACK.
 extension Connection {
     /// - Returns: false if the packet must wait for the authorizer.
     func onSubscribe(_ subscribe: SubscribeView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) -> Bool {
@@ -46,8 +46,8 @@ extension Connection {
 
     /// Why the client may not subscribe to a filter, regardless of its other subscriptions; nil if it may.
     private func refusal(of request: SubscriptionRequest) -> ReasonCode? {
-        // MQTT 3 has no shared subscriptions, so its decoder does not check them. Its clients may use them like those of
-        // MQTT 5.
+        // MQTT 3 has no shared subscriptions, so its decoder does not validate them. This broker nevertheless lets MQTT
+        // 3 clients use them.
         if request.isShared, !request.filter.withUnsafeBytes({ TopicFilter.isValid($0, shared: true) }) {
             return .topicFilterInvalid
         }

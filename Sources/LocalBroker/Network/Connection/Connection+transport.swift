@@ -11,7 +11,7 @@ extension Connection {
         if case TLSUserEvent.handshakeCompleted? = event as? TLSUserEvent { self.onHandshake() }
     }
 
-    /// TLS is established. Takes the name from the client's certificate, which is verified.
+    /// Takes the client's name from its verified certificate, once TLS is established.
     private func onHandshake() {
         guard let bytes = self.certificate else { return }
         let usesSubject: Bool = self.listener.tls?.options.usesWholeSubject == true
@@ -79,7 +79,7 @@ extension Connection {
         }
     }
 
-    /// The socket if nothing between it and this handler changes the bytes, else -1.
+    /// The socket's file descriptor if no handler such as TLS changes the outgoing bytes; otherwise -1.
     func socket(_ context: ChannelHandlerContext) -> CInt {
         self.listener.writesToSocket ? Self.descriptor(of: context) ?? -1 : -1
     }

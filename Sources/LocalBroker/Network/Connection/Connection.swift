@@ -29,14 +29,15 @@ final class Connection: ChannelInboundHandler {
     var isDirty = false
     /// Whether the listener has a mount point, restricts the QoS or the retain flag, or belongs to a bridge.
     let checksMessages: Bool
-    /// It is the broker's end of a `BridgeSessionConnection`.
+    /// Whether this connection is the broker's end of a `BridgeSessionConnection`.
     let isBridgeLink: Bool
-    /// Its queued messages are not sent.
+    /// Whether sending the session's queued messages is suspended.
     @exclusivity(unchecked) var isParked: Bool = false
     var version = ProtocolVersion.v311
     /// The largest packet that the client accepts, in bytes. [MQTT-3.1.2-24]
     var maximumPacketSize = FrameScanner.packetSizeMax
-    /// The socket if nothing is between it and this handler; -1 otherwise, and after the end.
+    /// The socket's file descriptor, for direct writes. It is -1 if writes must use the pipeline or the socket has
+    /// closed.
     private(set) var descriptor: CInt = -1
     private(set) var context: ChannelHandlerContext?
     /// Records the packets in both directions; nil unless the client is being traced.
@@ -55,12 +56,12 @@ final class Connection: ChannelInboundHandler {
     private(set) var id: UInt64 = 0
     var remote = RemoteEndpoint(nil)
     var will: StoredWill?
-    /// Its epoch in the `ConnectionLog`; 0 if it is not recorded there.
+    /// The connection's epoch in the `ConnectionLog`; 0 if it is not recorded there.
     var epoch: UInt64 = 0
     @exclusivity(unchecked) var inbound: ReceiveBuffer
     /// What the client asked for in CONNECT.
     var connect = AcceptedConnect()
-    /// The CONNECT whose client is being authenticated.
+    /// The authentication of the client's CONNECT, while it is in progress.
     var login: Login?
     /// Identifiers for which the client was sent PUBREL although no message had them. The PUBCOMP may arrive when a new
     /// message has the identifier.
@@ -144,7 +145,7 @@ final class Connection: ChannelInboundHandler {
 
     private func closeWhenDecided() {
         guard let access = self.clientAccess, access.isAuthorizing else { return self.onClosed() }
-        // The client's last packets wait for the authorizer. They still count, but for a bounded time.
+        // The client's last packets are waiting for the authorizer. They are still handled if it decides in time.
         let seconds = self.shard.shared.access.configuration.decisionTimeoutSeconds
         access.endDeadline = self.shard.now + .seconds(Int64(max(1, seconds)))
     }
@@ -286,7 +287,7 @@ final class Connection: ChannelInboundHandler {
 
     func setReading(_ isReading: Bool) {
         guard self.inbound.setReading(isReading) else { return }
-        // It fails only on a channel that is closed already.
+        // This fails only if the channel is closed already.
         try? self.context?.channel.syncOptions?.setOption(.autoRead, value: isReading)
     }
 
@@ -391,8 +392,8 @@ final class Connection: ChannelInboundHandler {
         self.closeAfterFlush()
     }
 
-    /// Sends what was collected, half-closes, and gives the client a moment to read it. Closing a socket with unread
-    /// input would reset it, and the reason would be lost.
+    /// Flushes the send buffer, half-closes the socket, and gives the client a moment to read. Closing a socket with
+    /// unread input would reset the connection, and the client would miss the reason.
     func closeAfterFlush() {
         self.flush()
         let context = self.context

@@ -3,7 +3,7 @@ import Protocol
 
 /// The order of packets that MQTT prescribes, and the keep-alive.
 ///
-/// A value without IO or clock. The connection consults it before handling each packet.
+/// The type does no I/O and reads no clock. The connection consults it before handling each packet.
 struct ConnectionCore {
     enum Phase {
         /// The first packet must be CONNECT. [MQTT-3.1.0-1]
@@ -25,7 +25,7 @@ struct ConnectionCore {
 
     enum IdleDecision {
         case isAllowed
-        /// Longer than allowed, but packets may be unread: check again after the sockets have been read.
+        /// The idle limit has passed, but packets may be unread. Check again after the sockets have been read.
         case isDoubtful
         case isTooLong
     }
@@ -39,7 +39,7 @@ struct ConnectionCore {
     private var mayReauthenticate = false
     /// The client has made a protocol error, so none of its further packets are handled.
     private var hasFailed: Bool = false
-    /// The client has closed its side, so there is nothing left to slow down.
+    /// The client has closed its side of the connection, so backpressure no longer applies.
     private(set) var isEnding: Bool = false
     /// The client has been told that it is connected.
     private(set) var isAnnounced: Bool = false

@@ -2,10 +2,10 @@ import NIOCore
 
 /// When a client last sent data, and when its timeouts are next checked.
 ///
-/// Timers are never cancelled (`TimerWheel`), so this keeps at most one pending and ignores those that it has replaced.
+/// `TimerWheel` cannot cancel timers, so this type tracks one pending timer and ignores those that it has replaced.
 struct ConnectionTimer {
-    /// A client cannot ping in the middle of a packet, so this many bytes of an unfinished one count as a packet. Fewer do
-    /// not, so that an occasional byte cannot keep the connection open.
+    /// A client cannot ping in the middle of a packet, so this many bytes of an incomplete packet renew the keep alive.
+    /// Fewer bytes do not, so that an occasional byte cannot keep the connection open.
     static var progressBytes: Int { 1024 }
 
     /// When the last packet arrived, or reading last resumed. The keep alive counts from then.

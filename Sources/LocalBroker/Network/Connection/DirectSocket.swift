@@ -19,7 +19,7 @@ enum DirectSocket {
     /// `TCP_NOTSENT_LOWAT`.
     static var unsentLimit: NIOBSDSocket.Option {
         #if canImport(Glibc)
-        // Swift's import of the C library lacks it.
+        // Swift's Glibc module does not export this constant.
         NIOBSDSocket.Option(rawValue: 25)
         #else
         NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)

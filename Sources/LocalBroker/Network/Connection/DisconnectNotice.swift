@@ -40,6 +40,6 @@ extension DisconnectNotice {
 }
 
 extension String {
-    /// Whether a packet can carry it. [MQTT-1.5.4-2]
+    /// Whether the string is valid in an MQTT packet. [MQTT-1.5.4-2]
     fileprivate var isMQTTString: Bool { self.utf8.count <= UInt16.max && !self.utf8.contains(0) }
 }

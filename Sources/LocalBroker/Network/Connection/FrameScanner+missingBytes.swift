@@ -1,7 +1,7 @@
 import Protocol
 
 extension FrameScanner {
-    /// How many bytes the first packet lacks at least: 0 if it is complete, 1 if not even its length is known.
+    /// The minimum number of bytes that the first packet still needs: 0 if it is complete, 1 if its length is unknown.
     static func missingBytes(in bytes: RawSpan, maximumPacketSize: Int) throws(ProtocolError) -> Int {
         if try Self.next(in: bytes, from: 0, maximumPacketSize: maximumPacketSize) != nil { return 0 }
         var length = 0

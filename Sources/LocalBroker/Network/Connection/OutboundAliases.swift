@@ -34,7 +34,7 @@ struct OutboundAliases {
         self.slots = Array(repeating: Slot(), count: count)
     }
 
-    /// How to send the topic this time.
+    /// Decides whether the next message with this topic carries the topic, its alias, or both.
     mutating func choose(_ topic: UnsafeRawBufferPointer) -> Choice {
         guard Self.topicBytes.contains(topic.count) else { return .none }
         let hash = Self.hash(topic)

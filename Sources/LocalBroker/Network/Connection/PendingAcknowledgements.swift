@@ -9,7 +9,7 @@ struct PendingAcknowledgements {
         var packetID: UInt16
         var reason: ReasonCode
         var explanation: String?
-        /// Nil if nothing must be stored for it.
+        /// Nil if the acknowledgement does not wait for storage.
         var storage: StoragePromise?
         var peers: PeerPromise?
         /// The entry also represents this many PUBACKs with the following packet identifiers.
@@ -21,7 +21,7 @@ struct PendingAcknowledgements {
 
         var packetIDs: ClosedRange<UInt16> { self.packetID...self.packetID + self.following }
 
-        /// Nil if it waits for nothing.
+        /// The combined state of everything that the entry waits for; nil if it waits for nothing.
         var outcome: StoragePromise.Outcome? {
             if self.unrouted != nil || self.peers?.isOpen == true { return .open }
             if self.peers?.hasFailed == true { return .failed }
@@ -30,10 +30,10 @@ struct PendingAcknowledgements {
         }
     }
 
-    /// As many may wait as there are packet identifiers.
+    /// The maximum number of waiting acknowledgements: one for each packet identifier.
     private static let countMax = Int(UInt16.max)
 
-    /// Nil if none wait, so that an idle connection has no allocation for them.
+    /// Nil if no acknowledgement is waiting, so that an idle connection allocates nothing here.
     private var entries: CircularBuffer<Entry>?
     private var count: Int = 0
     /// How many messages the client can have in flight, as far as is known. Paho Java refuses to publish an eleventh.

@@ -12,7 +12,7 @@ struct PendingReleases {
         var storage: StoragePromise
     }
 
-    /// Nil if none wait, so that an idle connection has no allocation for them.
+    /// Nil if no packet is waiting, so that an idle connection allocates nothing here.
     private var entries: CircularBuffer<Entry>?
 
     var isEmpty: Bool { self.entries?.isEmpty ?? true }

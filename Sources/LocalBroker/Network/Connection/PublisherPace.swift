@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Recognizes a publisher that sends more only when it has its acknowledgements. A value without IO or clock.
+/// Recognizes a publisher that waits for its acknowledgements before sending more. It does no I/O and reads no clock.
 ///
 /// A *cycle* begins with a message that arrives while no acknowledgement is outstanding, and ends at the next such
 /// message. A publisher is reported as waiting if, in several consecutive cycles, it spent most of the time silent with
@@ -10,8 +10,8 @@ struct PublisherPace: Sendable {
     /// Independent arrivals rarely produce this many consecutive waiting cycles.
     private static var streakMin: UInt8 { 8 }
     private static var renewalInterval: TimeAmount { .nanoseconds(WaitingPublishers.leaseTime.nanoseconds / 2) }
-    /// Reports end after this time, so that the publisher is measured again. Publishers that did not become faster are
-    /// tried again at its multiples, so that their trials coincide.
+    /// A report ends after this time, so that the publisher is measured again. Publishers that did not become faster
+    /// are retried at multiples of this interval, so that their trials coincide.
     private static var reviewInterval: TimeAmount { .seconds(8) }
 
     private enum Phase: Sendable {
@@ -22,7 +22,8 @@ struct PublisherPace: Sendable {
     }
 
     private var phase: Phase = .observing
-    /// `.distantPast` if the cycle began while another publisher was reported, and is therefore not representative.
+    /// The start of the current cycle; `.distantPast` if the cycle is not representative, because it began while
+    /// another publisher was reported.
     private var cycleStart: NIODeadline = .distantPast
     private var lastArrival: NIODeadline = .distantPast
     private var lastRelease: NIODeadline = .distantPast
@@ -78,7 +79,7 @@ struct PublisherPace: Sendable {
 
     private mutating func review(start: NIODeadline, renewed: NIODeadline, now: NIODeadline) -> Bool {
         self.phase = .observing
-        // A publisher that has paused says nothing about the effect of the report.
+        // If the publisher has paused, the effect of the report cannot be measured.
         guard now - renewed < WaitingPublishers.leaseTime, now - start < Self.reviewInterval else { return false }
         let previousTime: TimeAmount = self.timePerMessage * Int64(self.acknowledged)
         if previousTime * 4 > (now - start) * 5 {

@@ -55,7 +55,7 @@ struct ReceiveBuffer {
     /// Puts back the bytes that `take` returned. Nothing may have been appended since.
     mutating func restore(_ buffer: ByteBuffer) { self.unparsed = buffer }
 
-    /// Completes the packet that begins here, with no more bytes than it needs.
+    /// Completes the buffered packet, taking only as many of `bytes` as it needs.
     ///
     /// - Returns: how many of `bytes` were used; nil if all were, and the packet is still incomplete.
     mutating func completePacket(with bytes: UnsafeRawBufferPointer) throws(ProtocolError) -> Int? {

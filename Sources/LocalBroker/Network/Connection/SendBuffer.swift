@@ -63,7 +63,7 @@ struct SendBuffer {
         return piece
     }
 
-    /// Drops QoS 0 messages, the oldest first, until `keepBytes` are left or no such message is.
+    /// Drops QoS 0 messages, oldest first, until at most `keepBytes` remain or there are no more QoS 0 messages.
     ///
     /// - Returns: how many were dropped.
     mutating func shed(keepBytes: Int, version: ProtocolVersion) -> Int {

@@ -1,12 +1,12 @@
 import NIOCore
 
 /// Limits how much of a backlog is undelivered on a connection, so that a reply such as PINGRESP does not wait behind it.
-/// A value without I/O or clock.
+/// The type does no I/O and reads no clock.
 ///
-/// The *window* is what the link delivers in one second plus two round trips. One round trip of data is in transit and
-/// delays nothing. The second lets the window more than double in each round trip, so that it keeps up with TCP's slow
-/// start. Progress is measured by TCP's acknowledgements and not by MQTT's, so a client that acknowledges messages in
-/// large batches is not slowed down.
+/// The *window* is the number of bytes that the link delivers in one second plus two round trips. One round trip of
+/// data is in transit and delays nothing. The other round trip lets the window more than double in each round trip, so
+/// that it keeps up with TCP's slow start. Progress is measured by TCP's acknowledgements and not by MQTT's, so a
+/// client that acknowledges messages in large batches is not slowed down.
 ///
 /// Queued and retained messages are *paced*: they use up the window. Replies and live QoS 0 messages are sent without
 /// asking, so they must not use it up, or they could starve QoS 1 and 2. Instead, all delivered bytes free the window,
@@ -90,7 +90,8 @@ struct SendPacer {
     }
 
     private mutating func updateSpeed(progress: Int, elapsed: TimeAmount, isIdle: Bool) {
-        // A link that has run empty could have carried more. This catches up with TCP's larger initial window.
+        // An idle link could have carried more, so extra progress is assumed, to catch up with TCP's larger initial
+        // window.
         let bytes = Float(progress) + Float(isIdle && self.hasPaused ? min(progress, Self.windowMin) : 0)
         self.bytesPerSecond = (self.bytesPerSecond + bytes) / (1 + Self.seconds(elapsed))
         // While the speed is rising, the window is the bottleneck, and a late poll leaves the link unused.
@@ -104,7 +105,7 @@ struct SendPacer {
     /// The system does not announce deliveries, so they are polled while messages are waiting. The pauses grow slowly,
     /// so that a delivery is noticed within about an eighth of the time that it took.
     ///
-    /// - Returns: when to call `endPause`; nil if that call is already due.
+    /// - Returns: when to call `endPause`; nil if a pause is already in progress.
     mutating func beginPause() -> TimeAmount? {
         guard !exchange(&self.isPausing, with: true) else { return nil }
         self.hasPaused = true

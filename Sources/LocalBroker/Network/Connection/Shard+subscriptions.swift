@@ -6,8 +6,8 @@ import Synchronization
 
 /// Changes a session's subscriptions, for its client or for the application.
 extension Shard {
-    /// The most subscriptions for which capacity is reserved at once. A packet may have more filters, but they may all
-    /// be the same.
+    /// The most subscriptions for which capacity is reserved at once. A packet may have more filters, but they could
+    /// all be duplicates.
     private static let reservedMax = 1024
 
     /// Subscribes a session. `apply` must follow, and then `expectRetained`.
@@ -181,8 +181,8 @@ extension Shard {
         change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
     }
 
-    /// Returns an empty change, reusing one if possible. Most packets have one filter, so allocating the arrays would
-    /// take much of their time.
+    /// Returns an empty change, reusing the spare one if possible. Most packets have a single filter, so allocating the
+    /// arrays would be a large part of their cost.
     @inline(__always)
     func takeChange() -> SubscriptionChange { self.spareChange.take() ?? SubscriptionChange() }
 

@@ -61,19 +61,20 @@ struct UnsubscriptionRequest: Sendable {
 
 /// A change to a session's subscriptions, and the work that remains for it.
 ///
-/// Owned by its shard's event loop. Exempt from the exclusivity check as the fields of `Shard` are: each access is one append or read.
+/// Owned by its shard's event loop. Like the fields of `Shard`, its fields are exempt from the exclusivity check,
+/// because each access is a single append or read.
 final class SubscriptionChange {
     /// The template for all new routes.
     @exclusivity(unchecked) var route = Route(
         subscriber: SubscriberID(rawValue: 0),
         options: SubscriptionOptions(rawValue: 0)
     )
-    /// For SUBACK or UNSUBACK.
+    /// The reason codes for SUBACK or UNSUBACK.
     @exclusivity(unchecked) var reasons: [ReasonCode] = []
     @exclusivity(unchecked) var operations: [RouteOperation] = []
     /// The indices of the operations that need retained messages, which are sent when all publishers see the routes.
     @exclusivity(unchecked) var retained: [Int] = []
-    /// Whether any of those is for this node's `$SYS` topics, which are in a separate store.
+    /// Whether any operation in `retained` is for this node's `$SYS` topics, which are in a separate store.
     var wantsStatus = false
     /// The retained messages must be sent even after a restart.
     var isOwed = false

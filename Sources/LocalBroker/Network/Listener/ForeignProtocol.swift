@@ -39,7 +39,7 @@ enum ForeignProtocol: Equatable {
             self = .http
         } else {
             let text = beginning.prefix { 0x21..<0x7F ~= $0 }
-            // In MQTT, at most two such bytes come before a zero.
+            // An MQTT packet starts with at most two printable bytes before a zero byte.
             self = text.count > 3 ? .text(String(decoding: text, as: UTF8.self)) : .other(first)
         }
     }

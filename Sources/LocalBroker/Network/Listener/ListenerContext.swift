@@ -3,7 +3,7 @@ import NIOSSL
 import Protocol
 import Synchronization
 
-/// What the connections of one listener share.
+/// The settings and state that the connections of one listener share.
 final class ListenerContext: Sendable {
     let configuration: BrokerConfiguration.Listener
     /// The certificates in force; nil for a listener without TLS.
@@ -20,7 +20,7 @@ final class ListenerContext: Sendable {
     let connectRate: Mutex<BrokerConfiguration.Rate?>
     /// The largest first packet, in bytes.
     let connectSizeMax: Int
-    /// Whether messages are written a few times a second, and not at once.
+    /// Whether messages are collected and written every `Connection.pace`, instead of at the end of each tick.
     let isPaced: Bool
     /// The web console has authenticated this host's administrator, who needs no MQTT credentials.
     let isForAdministrator: Bool
@@ -30,7 +30,7 @@ final class ListenerContext: Sendable {
     let writesToSocket: Bool
     /// Set for the link of a bridge, which has no socket.
     let bridgeName: String?
-    /// Open connections, whether they have sent something or not.
+    /// The number of open connections, including those that have sent nothing yet.
     let openConnections = Atomic<Int>(0)
 
     /// - Throws: `TLSFileError` if a certificate or key cannot be used. Reads files, which blocks.

@@ -18,9 +18,10 @@ import Darwin
 
 /// The file of a listener's Unix socket.
 package enum ListenerSocket {
-    /// Checks that a socket could be made there. Changes nothing.
+    /// Checks that a socket could be created at `path`, without changing anything.
     ///
-    /// - Parameter mayBeInUse: whether the process that listens there now will have exited by the start.
+    /// - Parameter mayBeInUse: whether to accept a socket that is in use, as its process will exit before the broker
+    ///   starts.
     package static func check(_ path: String, mayBeInUse: Bool = false) async throws(BrokerError) {
         let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         guard faccessat(AT_FDCWD, folder, W_OK | X_OK, AT_EACCESS) == 0 else {

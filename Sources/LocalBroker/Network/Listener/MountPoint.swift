@@ -7,7 +7,7 @@ package struct MountPoint: Sendable {
 
     let bytes: [UInt8]
 
-    /// Nil if it is not valid.
+    /// Nil if `text` is not a valid mount point.
     package init?(_ text: String) {
         self.bytes = Array(text.utf8)
         guard TopicName.isValid(text), self.bytes.last == UInt8(ascii: "/"), self.bytes.first != UInt8(ascii: "$")
