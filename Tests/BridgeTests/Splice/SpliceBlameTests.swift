@@ -55,7 +55,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("sending pauses when 16,384 messages have been sent from the oldest unacknowledged one onwards")
+    @Test("at most 16,384 messages are sent while the first of them is unacknowledged")
     func limitsTheMessagesThatOvertakeAnUnacknowledgedOne() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...16_384 {
