@@ -55,7 +55,8 @@ extension Broker {
         )
     }
 
-    /// A replica differs from this node's storage. If the fault is here, it must be found before that replica is replaced.
+    /// Checks the database, because a replica differs from it. If the fault is on this node, it must be found before
+    /// the replica is overwritten.
     package func onReplicaDiffers() {
         self.storage?.host.checkInBackground()
     }

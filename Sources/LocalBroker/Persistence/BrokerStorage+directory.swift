@@ -33,7 +33,7 @@ extension Stored.Setting {
 }
 
 extension Broker {
-    /// Smaller writes, such as revocations, may use the disk reserve.
+    /// Writes up to this size, such as revocations, may use the disk reserve.
     private static let directoryReserveBytesMax: Int = 64 * 1024
 
     /// The Unix time in milliseconds, by which bans expire.

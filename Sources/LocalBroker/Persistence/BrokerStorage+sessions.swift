@@ -87,7 +87,7 @@ extension BrokerStorage {
             {
                 sessions[subscription.session]?.session.add(subscription)
             } else {
-                // Its session has been adopted, or the database is corrupt.
+                // The subscription's session has been adopted, or the database is corrupt.
                 if isValid, areAdopted { outbox.add(adopted: subscription) }
                 self.submit(.delete(value.key))
             }
@@ -114,7 +114,8 @@ extension BrokerStorage {
             guard case .receipt(let receipt) = value else { return }
             guard let loading: Loading = sessions[receipt.session] else { return self.submit(.delete(value.key)) }
             loading.session.add(receipt)
-            // The next process would assume that all stored sessions have the message, even those that arrive later.
+            // Delete an unconfirmed receipt. Otherwise the next process would assume that all stored sessions have the
+            // message, even those that arrive later.
             if hadPeers, promotion == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
                 self.submit(.delete(value.key))
             }
@@ -157,7 +158,8 @@ extension BrokerStorage {
                 marks[ProvisionalSession.settingName(ofSession: number)] = nil
                 continue
             }
-            // Neither the client nor the original session has had a residual queue's messages.
+            // A residual queue's messages are not inherited, because neither the client nor the original session has
+            // had them.
             let known: SessionQueue = loading.isResidualQueue ? SessionQueue() : session.state.queue
             if !loading.wasProvisional || loading.isResidualQueue {
                 // A replica that was promoted before has also queued messages that its primary never had.
@@ -242,7 +244,7 @@ extension BrokerStorage {
         return adoptedCount
     }
 
-    /// Turns a member's session that has expired since the last process into `OrphanedJobs`.
+    /// Turns the expired session of a share group's member into `OrphanedJobs`.
     private func keepJobs(of ended: Stored.Session, nowMilliseconds: UInt64, wallLead: Int64) -> Loading {
         let stored = Stored.Session(
             number: ended.number,
@@ -417,11 +419,11 @@ extension BrokerStorage {
                         batch: promotion.batch
                     ),
                     willPostponedSeconds: promotion.willsHeldSeconds,
-                    // A session that ended earlier would publish its will.
+                    // The expiry is postponed too, because the end of the session would publish its will early.
                     expiryPostponedSeconds: session.wasConnected ? postponedSeconds : 0
                 )
             } else if hasPromotedReplica, session.wasConnected {
-                // Its will must wait for the merge, which shows whether the client has reconnected elsewhere.
+                // The session's will must wait for the merge, which shows whether the client has reconnected elsewhere.
                 session.state.provisional = ProvisionalSession(
                     original: SessionHome(
                         node: self.lastBootEpoch,
@@ -435,7 +437,7 @@ extension BrokerStorage {
             if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
             let unconfirmed: UInt64 = promotion?.unconfirmedDowntime ?? self.downtime.unconfirmedMilliseconds
             if unconfirmed > 0, !session.wasConnected, stored.expirySeconds != .max {
-                // `Shard.countDowntime` takes this time off again once the date is confirmed.
+                // `Shard.countDowntime` subtracts this time again once the date is confirmed.
                 session.disconnectedAt = min(session.disconnectedAt + unconfirmed, nowMilliseconds)
                 stored.disconnectedAt = session.disconnectedAt
                 self.submit(.put(.session(stored)))

@@ -9,9 +9,9 @@ import Synchronization
 public enum StorageChoice: Sendable {
     /// Nothing is stored.
     case none
-    /// In a data directory, which is created if necessary.
+    /// The broker stores its data in this directory, which is created if necessary.
     case directory(String)
-    /// In the application's own storage, which the broker closes when it stops.
+    /// The broker stores its data in the application's own storage, and closes that storage when it stops.
     case custom(any Storage)
 }
 
@@ -23,7 +23,7 @@ package struct BrokerIdentity: Sendable, Equatable {
     /// milliseconds.
     package var bootEpoch: UInt64
 
-    /// For a broker that starts for the first time.
+    /// Creates the identity of a broker that starts for the first time.
     init(_ configuration: BrokerConfiguration, nowMilliseconds: UInt64) {
         self.name = configuration.name ?? configuration.defaultName
         self.bootEpoch = nowMilliseconds
@@ -45,7 +45,8 @@ struct BrokerStorage: Sendable {
     private static let bootEpochName = "incarnation"
     private static let nameName = "name"
     private static let sessionsName = "sessions"
-    /// How many peer positions are kept after a restart. Nodes come and go, so only the latest are kept.
+    /// How many peer positions are kept after a restart. Only the newest are kept, because nodes can be replaced
+    /// indefinitely.
     private static let peerPositionsMax = 256
     /// How many values are read at a time.
     private static let pageCount = 1000
@@ -65,7 +66,7 @@ struct BrokerStorage: Sendable {
     let knownMembers: [KnownMember]
     let membership: StoredMembership
     let directoryID: DataDirectoryID?
-    /// The folders with data that was set aside, as of the start.
+    /// The folders with retired data that existed at startup.
     let retiredFolders: [String]
     /// The temporary bans that were stored at the start.
     let temporaryBans: [StoredTemporaryBan]
@@ -80,7 +81,8 @@ struct BrokerStorage: Sendable {
     let lastPosition: BatchPosition?
     /// How much memory one session's queued messages may take.
     let queueMemoryBytes: Int
-    /// The database has been repaired, and no replica has been in sync since. Another node may have what it lacks.
+    /// The database has been repaired, and no replica has been in sync since. Another node may have the data that was
+    /// lost.
     let isIncomplete: Bool
     /// The last corruption that was found in this database, or in a replica in the same data directory.
     let corruption: NIOLockedValueBox<SQLiteStorage.Damage?>
@@ -123,7 +125,7 @@ struct BrokerStorage: Sendable {
                 }
                 let storage = try await SQLiteStorage.open(directory: path)
                 storage.logFindings(in: path, to: configuration.logger)
-                // Loading the sessions comes first.
+                // The check is delayed so that it does not slow down the loading of the sessions.
                 if !storage.isVerified { storage.checkInBackground(afterSeconds: 10) }
                 do {
                     return try await BrokerStorage(storage, configuration, corruption: storage.damage, at: now)
@@ -415,7 +417,7 @@ struct BrokerStorage: Sendable {
                         stamp: stamp,
                         expiryMilliseconds: expiry,
                         isTombstone: record.isEmpty,
-                        // It was accepted once, so the present limits do not matter.
+                        // The value was accepted once, so the current limits do not apply to it.
                         origin: .peer,
                         nowMilliseconds: now
                     )
@@ -484,8 +486,8 @@ struct BrokerStorage: Sendable {
 /// Records which process last loaded the stored sessions. A process that exits early in its start never loads them.
 private struct SessionsUse {
     var last: UInt64
-    /// The latest process that has written this record. Any later process was of an earlier release, and did load the
-    /// sessions.
+    /// The boot epoch of the last process that wrote this record. A later process can only have run an earlier release,
+    /// which always loads the sessions.
     var latest: UInt64
 
     init(last: UInt64, latest: UInt64) {

@@ -5,7 +5,7 @@ import NIOCore
 /// Spacing starts when commits are frequent, and continues while the windows collect several submissions each.
 /// A value without IO or clock.
 struct CommitWindow: Sendable {
-    /// Leaves time for a sync and a replica's response within 25 ms.
+    /// The time between two spaced commits. It leaves time for a sync and a replica's response within 25 ms.
     static let spacing: TimeAmount = .milliseconds(14)
 
     private static let measurementTime: TimeAmount = .milliseconds(250)

@@ -2,14 +2,16 @@ import NIOCore
 
 /// Decides which subscribers' deliveries a shard defers, and for how long. A value without IO or clock.
 struct DeferralPolicy: Sendable {
-    /// Leaves some room for jitter below the longest deferral.
+    /// The longest round trip for which deliveries are deferred. It is below the longest deferral, to allow for jitter.
     static var roundTripMax: TimeAmount { .milliseconds(18) }
-    /// A write is hardly faster than this, so these subscribers are deferred even while a publisher is waiting.
+    /// Subscribers with at most this round trip are deferred even while a publisher is waiting, because a write would
+    /// hardly be faster.
     static var nearbyRoundTrip: TimeAmount { .milliseconds(1) }
     private static var jitter: TimeAmount { .milliseconds(4) }
     /// A round trip affects the allowance for one to two periods.
     private static var period: TimeAmount { .milliseconds(100) }
-    /// With more messages in a period, storing them would cost more throughput than waiting for their subscribers.
+    /// Above this many messages in a period, storing them would cost more throughput than waiting for their
+    /// subscribers.
     private static var messagesMax: UInt64 { 2000 }
 
     /// The longest round trip of a subscriber whose deliveries are deferred now.

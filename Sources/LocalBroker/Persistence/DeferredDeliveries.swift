@@ -31,7 +31,7 @@ struct DeferredDeliveries<Waiter> {
     /// The most deliveries of one message that are deferred, because they are searched linearly.
     static var receiversMax: Int { 16 }
 
-    /// In the order of their messages' numbers.
+    /// The deferred deliveries, ordered by message number.
     private var items: [Item] = []
     /// The index of the first unfinished item, and how many items have been removed from the array.
     private var head = 0
@@ -40,7 +40,7 @@ struct DeferredDeliveries<Waiter> {
     /// message.
     private var records = ByteBuffer()
     private var removedBytes = 0
-    /// Acknowledgements mostly come in the order of their messages.
+    /// The index of the item that is likely to be acknowledged next, because acknowledgements mostly arrive in order.
     private var likelyNext = 0
     private var ticks = CircularBuffer<Tick>(initialCapacity: 1)
     /// How many deliveries were acknowledged in time since the last late one.

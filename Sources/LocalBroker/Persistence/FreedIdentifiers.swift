@@ -19,16 +19,17 @@ package struct FreedIdentifiers: Sendable {
     fileprivate struct Receipt: Sendable {
         /// The batch that stored the receipt.
         var batch: UInt64
-        /// Its identifier has meant no other message since this batch.
+        /// The batch since which the receipt's packet identifier has been used for no other message.
         var since: UInt64
     }
 
-    /// The stored receipts, by session and packet identifier. They keep their meaning when a session is written again
-    /// because its client has disconnected or reconnected.
+    /// The stored receipts, by session and packet identifier. They stay valid when a session is written again because
+    /// its client has disconnected or reconnected.
     private var receipts: [UInt64: [UInt16: Receipt]] = [:]
-    /// By session and packet identifier. `Shard.confirmationID` stands for the session's last write.
+    /// The batch in which each packet identifier last became free, by session. The entry for `Shard.confirmationID` is
+    /// the batch of the session's last write.
     private var batches: [UInt64: [UInt16: UInt64]] = [:]
-    /// Oldest first. Obsolete events remain until the count reaches `compactionCount`.
+    /// The events in `batches`, oldest first. Obsolete events remain until the count reaches `compactionCount`.
     private var order = CircularBuffer<Event>()
     private var compactionCount: Int = 0
     /// Identifiers that became free in this batch or earlier are not known.
@@ -101,7 +102,8 @@ package struct FreedIdentifiers: Sendable {
     }
 }
 
-/// The source of a `FailedPrimary` for each session of a failed primary.
+/// What a replica knows about the QoS 2 packet identifiers of all sessions when its primary fails. Each recovered
+/// session gets its part as a `FailedPrimary`, by which it recognizes its client's retransmissions.
 package struct FailedPrimaries: Sendable {
     fileprivate var sessions: [UInt64: FailedPrimary] = [:]
     fileprivate var receipts: [UInt64: [UInt16: FreedIdentifiers.Receipt]] = [:]

@@ -9,7 +9,8 @@ package struct IsolationStart: Sendable, Equatable {
     let date: UInt64
     let clock: UInt64
 
-    /// The date is lowered too if the system clock has been set back, so that later messages still count as later.
+    /// Takes the earlier date and the earlier clock value separately. If the system clock has been set back, later
+    /// messages then still count as later.
     package func earliest(_ other: IsolationStart) -> IsolationStart {
         IsolationStart(date: min(self.date, other.date), clock: min(self.clock, other.clock))
     }
@@ -32,7 +33,7 @@ extension Broker {
     /// Whether this process has had a client, a connected bridge or a message from its application.
     package var hasServed: Bool { self.shared.absence.hasServed.load(ordering: .relaxed) }
 
-    /// The value that an earlier process has stored.
+    /// The start of the isolation that an earlier process has stored.
     package var storedIsolation: IsolationStart? { self.storage?.host.membership.isolation }
 
     package func isolationStart(secondsAgo: UInt64) -> IsolationStart {

@@ -72,7 +72,7 @@ struct MessageCounts: Sendable {
         return 1 << offset
     }
 
-    /// The position replaces the six bits that `bit` uses.
+    /// The table key is the message number, with the digit position in place of the six bits that `bit` uses.
     private static func key(of message: UInt64, at position: UInt64) -> UInt64 {
         let mask: UInt64 = 0xFC0
         return (message & ~mask) | (position << 6)

@@ -29,13 +29,13 @@ struct PendingChanges: Sendable {
     private var deletedSessions: Set<UInt64> = []
     /// Ended sessions that still have deliveries in storage, each with the message number after which those begin.
     private(set) var tails: [UInt64: UInt64] = [:]
-    /// Retained values to delete: by topic, up to this stamp.
+    /// The retained values to delete. For each topic, values up to the given stamp are deleted.
     private var deletedRetained: [[UInt8]: UInt64] = [:]
     /// How many deliveries each message has, written or not.
     private var deliveries: MessageCounts = MessageCounts()
     /// The sessions in `tails` that were found at startup. Their wills stay stored until they are published.
     private var orphans: Set<UInt64> = []
-    /// The changes being written, in case that fails.
+    /// The changes that are being written, kept in case the write fails.
     private var inFlight: Attempt?
 
     var isEmpty: Bool {

@@ -12,7 +12,8 @@ struct RecentArrivals: Sendable {
         private let first: Int
         private let second: Int
 
-        /// Copies of a message with an identity can differ in their times. The pointers are used only during the call.
+        /// Hashes a record. For a message with an identity, the times are left out because they can differ between
+        /// copies. The pointers are used only during the call.
         init(_ record: UnsafeRawBufferPointer, _ message: MessageView?) {
             var hasher = Hasher()
             hasher.combine(record.count)
@@ -33,13 +34,14 @@ struct RecentArrivals: Sendable {
         }
     }
 
-    /// The entries are dropped after this long without use.
+    /// The remembered messages are forgotten after this long without use.
     static var idleTime: TimeAmount { .seconds(5) }
     /// This many entries take 8 MiB. Further messages are not shared.
     static var numbersMax: Int { 196_608 }
     private static var recordsMax: Int { 1024 }
     private static var bytesMax: Int { 8 << 20 }
-    /// Each transfer converts expiries with its own estimate of the source's clock.
+    /// How far the expiry times of two copies may differ, because each transfer converts them with its own estimate of
+    /// the source's clock.
     private static var expiryToleranceMilliseconds: UInt64 { 500 }
 
     private var numbers: [Digest: (number: UInt64, expiry: UInt64)] = [:]
@@ -97,7 +99,7 @@ struct RecentArrivals: Sendable {
         return sequence << 6 | low
     }
 
-    /// Call it every `idleTime` until it is empty.
+    /// Forgets all messages if none has been numbered since the last call. Call it every `idleTime` until `isEmpty`.
     mutating func removeIfIdle() {
         guard !exchange(&self.wasUsed, with: false) else { return }
         let floor = self.sequences?.upperBound ?? self.floor
@@ -109,8 +111,8 @@ struct RecentArrivals: Sendable {
 extension Shard {
     /// A number for a message that has arrived with a session.
     ///
-    /// Only for a session that got its stored number on arrival. Any other may still have rows that were removed from its
-    /// queue, and whose numbers must stay below those of new messages.
+    /// Use it only for a session that got its stored number on arrival. Any other session may still have rows that were
+    /// removed from its queue, and whose numbers must stay below those of new messages.
     func numberArrival(_ record: UnsafeRawBufferPointer, behind last: UInt64) -> UInt64 {
         let (number, isFirst) = self.shared.recentArrivals.withLock { arrivals in
             let isFirst = arrivals.isEmpty

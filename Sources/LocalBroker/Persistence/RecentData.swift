@@ -3,10 +3,11 @@ import DunlinStorage
 
 /// Copies the part of a retired database that the cluster lacks: the data that the node accepted while it was isolated.
 ///
-/// The node starts with the copy, and the usual merges take it to the other members.
+/// The node starts with the copy, and the usual merges then pass its data to the other members.
 struct RecentData {
     private static let pageCount: Int = 256
-    /// Users merge without reviving old versions. The rows of sessions that are not copied are deleted when they load.
+    /// The settings that are copied. Merging users cannot revive old versions of them, and the rows of sessions that
+    /// are not copied are deleted during loading.
     private static let settingPrefixes: [String] = [
         DirectoryKey.settingPrefix, StoredClock.settingName, ReplicatedSettings.history, ReplicatedSettings.fingerprint,
         ReplicatedSettings.owedRelease,
@@ -107,7 +108,8 @@ struct RecentData {
         }
     }
 
-    /// A node that starts publishes the wills of its former clients, which have long been connected elsewhere.
+    /// Whether a will belongs to a connection from after the isolation began. Older wills are those that a starting
+    /// node publishes for its former clients, which have long since connected elsewhere.
     private static func isRecentWill(_ message: MessageView, since start: IsolationStart) -> Bool {
         message.id.isWill && HybridTimestamp(rawValue: message.id.connection.epoch).milliseconds >= start.date
     }

@@ -36,8 +36,8 @@ final class ReplicationFeed: Sendable {
     /// Whether this process has stored an up-to-date batch position. Without one, the next process cannot tell that a
     /// replica was complete, and would revive sessions that have migrated.
     ///
-    /// The position is also outdated once batches are acknowledged without their replica. The next process would take
-    /// that replica for complete, and discard those batches.
+    /// The position is also outdated once batches are acknowledged without their replica. The next process would regard
+    /// that replica as complete, and discard those batches.
     var hasPosition: Bool {
         let isAlone: Bool = self.replication.acknowledged == nil
         return self.state.withLock { $0.hasPosition && !(isAlone && $0.storedAcknowledged < $0.lastBatch) }

@@ -61,9 +61,9 @@ struct ShardJournal {
     fileprivate var deferred = DeferredDeliveries<StoragePromise>()
     fileprivate var policy = DeferralPolicy()
     fileprivate var urgency: WriteUrgency = .lazy
-    /// How many of the entries allow the urgency `background`.
+    /// How many of the entries need only the urgency `background`.
     fileprivate var backgroundCount: Int = 0
-    /// How many of the entries allow the urgency `transient`.
+    /// How many of the entries need only the urgency `transient`.
     fileprivate var transientCount: Int = 0
     /// This tick has deliveries that overtake the deferred ones.
     fileprivate var hasUndeferred: Bool = false
@@ -99,7 +99,7 @@ struct ShardJournal {
     fileprivate var skipsWriteDelay: Bool = false
     /// A peer has asked that its next messages skip the write delay.
     var hasPeerWriteRequest: Bool = false
-    /// The last of the publishers' write requests that the outbox has followed.
+    /// The number of the last request in `WaitingPublishers` for which the outbox has skipped the write delay.
     var outboxWriteRequest: UInt64 = 0
     var writeObservers: [@Sendable () -> Void] = []
     /// The slots of arriving sessions that have queued messages. Nothing is submitted until they can be stored.
@@ -383,7 +383,7 @@ extension Shard {
         return target == self.index ? nil : self.addGroup(parts: 2, source: self.index)
     }
 
-    /// Holds submissions back if an arriving session has already queued messages.
+    /// Suspends submissions if an arriving session has already queued messages.
     func noteEarly(_ session: Session) {
         guard self.shared.storage != nil, !session.state.queue.isEmpty else { return }
         self.journal.arriving.insert(session.slot)
@@ -396,7 +396,7 @@ extension Shard {
         return group
     }
 
-    /// Stops holding submissions back for an arriving session, whose messages are now in the journal.
+    /// Resumes the submissions that were suspended for an arriving session, whose messages are now in the journal.
     func onArrivalStored(_ session: Session) {
         if self.journal.arriving.remove(session.slot) != nil { self.beginTick() }
     }
@@ -446,7 +446,7 @@ extension Shard {
     func storeLastDelivery(_ message: MessageView, of session: Session) {
         guard let entry = session.state.queue.last else { return }
         let delivery = Stored.Delivery(entry, session)
-        // A share group's message may end here and begin at another member, which must be stored as one step.
+        // A share group's message is not deferred. It may move to another member, and that must be stored atomically.
         if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false,
             !session.isQueuingUnacknowledged
         {
@@ -465,7 +465,7 @@ extension Shard {
         if entry.qos == .exactlyOnce { self.sendWhenStored(session, entry.message) }
     }
 
-    /// Stores a new delivery. At QoS 1, those of other sessions stay deferred.
+    /// Stores a new delivery without deferring it. At QoS 1, the deliveries of other sessions stay deferred.
     func storeUndeferred(_ delivery: Stored.Delivery, record: [UInt8], of session: Session) {
         guard delivery.qos == QoS.atLeastOnce.rawValue else {
             return self.store(.enqueue(delivery, record: record))
@@ -550,7 +550,7 @@ extension Shard {
             }
         }
         session.state.queue.forgetChanges()
-        // These may be QoS 0 or 2 deliveries or dropped messages, which a crash should not bring back.
+        // The finished messages may be QoS 0 or 2 deliveries or dropped messages, which a crash should not bring back.
         self.journal.urgency = max(self.journal.urgency, .batched)
     }
 

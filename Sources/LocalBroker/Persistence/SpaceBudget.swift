@@ -91,7 +91,7 @@ struct SpaceEstimate {
     private(set) var bytes: Int = 0
     private var lastMessage: UInt64?
 
-    /// A row can leave as much of a page unused as it occupies.
+    /// The disk space for a row of this length. A row can leave as much of a page unused as it occupies.
     static func row(_ length: Int) -> Int { length + min(length, Self.pageBytes) + 16 }
 
     static func total(of entries: [JournalEntry]) -> Int {

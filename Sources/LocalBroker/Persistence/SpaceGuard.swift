@@ -2,7 +2,7 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// Keeps new messages out of the disk reserve. This is the shell around `SpaceBudget` and `StorageBacklog`.
+/// Keeps new messages out of the disk reserve. It adds locking and IO to `SpaceBudget` and `StorageBacklog`.
 ///
 /// Shards call `fits`, `onRefused` and `onSubmitted`. The other methods are for the storage writer's task.
 final class SpaceGuard: Sendable {
@@ -20,7 +20,8 @@ final class SpaceGuard: Sendable {
     private let credit: Atomic<Int> = Atomic(Int.max)
 
     private let queueSpace: Mutex<QueueSpace> = Mutex(QueueSpace())
-    /// Copies of its limits. Until the volume has been measured, they are the default of `maximumQueuedBytes`.
+    /// Copies of the limits in `queueSpace`. Until the volume has been measured, they are the default of
+    /// `maximumQueuedBytes`.
     private let offlineQueueBytes: Atomic<Int> = Atomic(64 << 20)
     private let connectedQueueBytes: Atomic<Int> = Atomic(64 << 20)
 

@@ -26,7 +26,7 @@ struct StorageBacklog: Sendable {
     ///
     /// - Parameters:
     ///   - submissions: must contain all parts of their groups.
-    ///   - available: the space for new messages, from which the result is subtracted.
+    ///   - available: the space for new messages. The size of the returned changes is subtracted from it.
     mutating func admit(_ submissions: [StorageSubmission], available: inout Int) -> [StorageSubmission] {
         let total: Int = submissions.reduce(0) { $0 + $1.bytes }
         if self.isEmpty, total <= available {
@@ -184,7 +184,7 @@ struct StorageBacklog: Sendable {
         if let stamp = self.stamp(of: topic), stamp <= last { self.remove(.retained(topic: topic)) }
     }
 
-    /// Deliveries up to `last` are deleted individually.
+    /// Removes a session's postponed entries, except for the deliveries up to `last`, which are deleted individually.
     private mutating func removeSession(_ session: UInt64, tailAfter last: UInt64) {
         for key in self.keys(of: session) {
             if case .delivery(_, let message) = key, message <= last { continue }

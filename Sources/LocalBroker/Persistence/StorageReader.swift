@@ -70,7 +70,8 @@ struct StorageReader {
     func readPage(for replication: any StorageReplication) async throws {
         guard let wanted = replication.wantedPage() else { return }
         let values = try await self.storage.read(wanted.table, after: wanted.after, limit: wanted.limit)
-        // This is checked before the next write. While clients publish, each write would add values after the last one.
+        // Check for the end of the table now, before the next write. While clients publish, each write would add
+        // further values.
         let isLast =
             if let last = values.last, values.count < wanted.limit {
                 try await self.storage.read(wanted.table, after: last.key, limit: 1).isEmpty

@@ -29,11 +29,11 @@ package protocol StorageReplication: Sendable {
 
 /// The replicated changes of one write.
 package struct StoredBatch: Sendable, Equatable {
-    /// One higher than that of the previous batch, and stored by the same write. A process that writes before
-    /// replication has started skips a number, because the replicas lack those changes.
+    /// The batch's number, which is one higher than the previous batch's and is stored by the same write. A process
+    /// that writes before replication has started skips a number, because the replicas lack those changes.
     package var number: UInt64
-    /// In any order, with each key at most once. Empty if the batch only serves to wait for earlier changes that no
-    /// replica had.
+    /// The changes, in any order and with each key at most once. Empty if the batch only serves to wait for earlier
+    /// changes that no replica had.
     package var changes: [StorageChange]
 
     package init(number: UInt64, changes: [StorageChange]) {

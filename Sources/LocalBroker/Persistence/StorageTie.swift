@@ -9,7 +9,7 @@ enum StorageTie: Sendable {
 }
 
 extension Shard {
-    /// Call it in the tick that delivers the messages.
+    /// Ties this shard's writes to the sender's. Call it in the tick that delivers the sender's messages.
     func honor(_ tie: StorageTie, of sender: Int) {
         switch tie {
         case .group(let group): self.join(group)

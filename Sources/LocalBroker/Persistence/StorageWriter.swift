@@ -296,7 +296,7 @@ final class StorageWriter: Sendable {
             guard repeatsFailures else { return .failure(error) }
             self.pending.withLock { pending in
                 for case .put(let value) in changes { pending.add(.put(value)) }
-                // `onFailure` puts them back, as for a failed batch.
+                // `onFailure` returns the taken changes to `pending`, as it does for a failed batch.
                 _ = pending.take()
             }
             self.onFailure(error)
@@ -429,7 +429,7 @@ final class StorageWriter: Sendable {
         return true
     }
 
-    /// When there will be work without a submission: changes to write or synchronise, or a failed read to repeat.
+    /// When the writer next has work without a new submission: changes to write or sync, or a failed read to repeat.
     private func nextDue(isDirty: Bool, _ lastDurable: NIODeadline, _ reader: StorageReader) -> NIODeadline? {
         let now: NIODeadline = self.now
         var due: NIODeadline = self.state.withLock { $0.schedule.nextCheck(now: now) } ?? .distantFuture

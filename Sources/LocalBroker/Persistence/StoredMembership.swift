@@ -6,18 +6,18 @@ import NIOCore
 struct StoredMembership: Sendable {
     private static let announcedEpochName: String = "announced-epoch"
 
-    /// Encoded by the cluster.
+    /// The member records, in an encoding that the cluster module defines.
     var records: String?
     private(set) var isolation: IsolationStart?
     private var id: String?
     private var origin: String?
-    /// Gossip has raised the boot epoch of an earlier process, whose date was behind.
+    /// The stored boot epoch of an earlier process whose date was behind, and the higher epoch that gossip gave it.
     private(set) var renumbering: (stored: UInt64, announced: UInt64)?
 
     /// The directory is a backup that no process has used yet.
     var isRestored: Bool { self.id == nil && self.origin != nil }
 
-    /// Ignores other settings.
+    /// Reads a stored setting. Settings of other kinds are ignored.
     mutating func add(_ setting: Stored.Setting) {
         switch setting.name {
         case Stored.Setting.memberRecordsName: self.records = setting.value
@@ -61,7 +61,7 @@ extension Broker {
         self.storeIfDurable(Stored.Setting(name: Stored.Setting.memberRecordsName, value: text))
     }
 
-    /// Other nodes know this process by a higher boot epoch than its own.
+    /// Stores the boot epoch by which other nodes know this process, if that is higher than its own.
     package func storeAnnouncedEpoch(_ epoch: UInt64) {
         self.storeIfDurable(StoredMembership.setting(epoch: self.identity.bootEpoch, announcedAs: epoch))
     }

@@ -1,7 +1,7 @@
 /// Ties the submissions of several shards together: all are stored or none.
 struct StorageGroup: Sendable, Hashable {
     var number: UInt64
-    /// How many submissions belong to it.
+    /// How many submissions belong to the group.
     var parts: Int
     /// For a session that changes shards, the shard that it leaves. That shard's submission must be applied first.
     var source: Int?
@@ -13,7 +13,8 @@ enum WriteUrgency: Sendable, Comparable {
     case transient
     /// The changes were never acknowledged. They join the next write.
     case background
-    /// Nobody waits for the changes, and losing them only repeats a QoS 1 delivery. They join the next write.
+    /// No acknowledgement waits for the changes, and losing them only repeats a QoS 1 delivery. They join the next
+    /// write.
     case lazy
     /// Only message acknowledgements wait, so the commit window applies.
     case batched
@@ -26,12 +27,12 @@ struct StorageSubmission: Sendable {
     var tickets: [StorageWriter.Ticket] = []
     /// Reads to carry out after everything submitted before is written.
     var reads: [TailRead] = []
-    /// The groups that it belongs to.
+    /// The groups that the submission belongs to.
     var groups: [StorageGroup] = []
     var urgency: WriteUrgency = .immediate
-    /// A client or a transfer cannot continue until it is written.
+    /// A client or a transfer cannot continue until the submission is written.
     var skipsWriteDelay: Bool = false
-    /// The estimated disk space for its new messages. Set by the writer.
+    /// The estimated disk space for the submission's new messages. Set by the writer.
     var bytes: Int = 0
 }
 
@@ -87,7 +88,7 @@ struct SubmissionQueue: Sendable {
                 queues[shard].first?.groups.allSatisfy { ($0.source ?? shard) == shard || releasedGroups.contains($0) }
                     == true
             }
-            // None is ready if shards have exchanged sessions within the same submissions.
+            // No shard is ready if shards have exchanged sessions within the same submissions.
             let shard: Int =
                 ready ?? queues.indices.first { Self.prematureDeletions(of: $0, in: queues)?.isEmpty == true } ?? first
             let premature: Set<StorageKey>? = ready == nil ? Self.prematureDeletions(of: shard, in: queues) : nil

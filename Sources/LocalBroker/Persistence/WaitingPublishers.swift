@@ -7,7 +7,7 @@ final class WaitingPublishers: Sendable {
     /// How long one report applies.
     static let leaseTime: TimeAmount = .milliseconds(200)
 
-    /// In nanoseconds of the event loops' clock.
+    /// When the latest report stops applying, in nanoseconds of the event loops' clock.
     private let leaseEnd = Atomic<UInt64>(0)
     /// Like `leaseEnd`, but only for this node's own clients. Only these are reported to peers.
     private let localLeaseEnd = Atomic<UInt64>(0)
@@ -50,7 +50,7 @@ extension Broker {
         self.shared.waitingPublishers.takeWriteRequest(after: &announced)
     }
 
-    /// Must be called on the link loop.
+    /// Records that a peer has asked for its next messages to skip the write delay. Must be called on the link loop.
     package func noteWriteRequestOfPeer() { self.linkShard.journal.hasPeerWriteRequest = true }
 
     package func noteWaitingPublisherAtPeer(now: NIODeadline) {

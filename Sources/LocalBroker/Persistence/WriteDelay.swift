@@ -2,7 +2,8 @@ import NIOCore
 
 /// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or clock.
 struct WriteDelay: Sendable {
-    /// A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may use up 2 s of that.
+    /// The longest delay allowed. A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may
+    /// use up 2 s of that.
     static let millisecondsMax = 2000
     /// This many changes, or bytes, fill their pages, so waiting for more would save nothing.
     static let countMax = 2000

@@ -3,10 +3,10 @@ import Synchronization
 
 /// Estimates the bytes written per day from readings of a counter. A value without I/O or clock.
 struct WriteRate: Sendable {
-    /// The writes of a start are spread over this time, instead of being extrapolated from seconds.
+    /// The shortest period to extrapolate from, so that the writes at startup do not inflate the estimate.
     private static let periodMin: TimeAmount = .minutes(1)
 
-    /// At most one for each hour of the last day, and one before them.
+    /// The counter's readings: at most one for each hour of the last day, and one older reading.
     private var readings: [(time: NIODeadline, total: UInt64)] = []
 
     mutating func bytesPerDay(total: UInt64, now: NIODeadline) -> UInt64 {
@@ -18,7 +18,8 @@ struct WriteRate: Sendable {
 }
 
 extension Broker {
-    /// What this process has written to disks, including replicas and logs; nil if the system does not count that.
+    /// The bytes that this process has written to disks, including replicas and logs; nil if the system does not count
+    /// them.
     package var writtenBytes: (total: UInt64, perDay: UInt64)? {
         guard let bytes: [UInt8] = try? FileContents.read("/proc/self/io"),
             let line = bytes.split(separator: UInt8(ascii: "\n")).first(where: { $0.starts(with: "write_bytes: ".utf8) }

@@ -30,11 +30,12 @@ final class WriterAlarm: Sendable {
 
     /// Only the writer's task may call this and `cancel`.
     func set(_ deadline: NIODeadline, on loop: any EventLoop) {
-        // Such a timer would suppress all immediate wake-ups until its loop, which may be a busy shard's, has run it.
+        // A timer for `.distantPast` would suppress all immediate wake-ups until it has fired, and its loop may be a
+        // busy shard's.
         guard deadline > .distantPast else { return self.wake() }
         guard !self.fires(by: deadline) else { return }
         self.cancel()
-        // Recorded first, because the timer may fire on another thread before `scheduleTask` returns.
+        // The deadline is recorded first, because the timer may fire on another thread before `scheduleTask` returns.
         self.timer.withLock { $0 = Timer(deadline: deadline) }
         let task: Scheduled<Void> = loop.scheduleTask(deadline: deadline) {
             self.timer.withLock { if $0?.deadline == deadline { $0 = nil } }

@@ -42,7 +42,7 @@ extension Connection {
         progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
         session.followsReplay = true
         guard progress.acceptsRounds(now: now) else { return nil }
-        // A session that queues QoS 0 messages has them already.
+        // A resumed session that queues QoS 0 messages needs no replay, because its queue already has them.
         let isPending =
             !(isResumed && self.shard.limits.queuesAtMostOnce)
             && (progress.hasTicket || progress.isPending
@@ -73,7 +73,8 @@ extension Connection {
     /// Fetches and queues the round's messages. All nodes must already know its routes, so that every message is either
     /// replayed or delivered live.
     ///
-    /// - Parameter acknowledge: runs before any of them is sent. It gets the topics whose retained values are among them.
+    /// - Parameter acknowledge: runs before any replayed message is sent. It gets the topics whose retained values are
+    ///   part of the replay.
     func request(_ round: ReplayRound, acknowledge: @escaping (Set<[UInt8]>) -> Void) {
         guard let progress = self.replay else { return }
         let finish = NIOLoopBound<(FailoverReplay.Grant?) -> Void>(
@@ -102,7 +103,8 @@ extension Connection {
         progress.onRoundEnded(now: self.shard.nowMilliseconds)
         let messages = assembly.finish()
         self.delivery.beginMessage()
-        // Retained messages of other topics are sent afterwards, because their end releases the live messages.
+        // The retained messages of other topics are sent after the replay, because finishing them releases the live
+        // messages.
         self.whileReplaying { acknowledge(assembly.retainedTopics) }
         guard self.session === session else { return }
         if !messages.isEmpty {
@@ -114,7 +116,7 @@ extension Connection {
 
     /// Holds a live message until the replay of its topic is queued, or drops it if it was replayed.
     ///
-    /// - Returns: false if the caller must deliver it.
+    /// - Returns: false if the caller must deliver the message.
     @inline(never)
     func interceptForReplay(
         _ message: MessageView,
@@ -152,7 +154,7 @@ extension Connection {
         return false
     }
 
-    /// Leaves a ticket if the node, and not the client, is the reason that the connection ends.
+    /// Leaves a `ReplayTicket` if the node, and not the client, has ended the connection.
     func endReplay(of session: Session) {
         guard let progress = self.replay.take(), progress.hasSubscribed else { return }
         let now = self.shard.nowMilliseconds

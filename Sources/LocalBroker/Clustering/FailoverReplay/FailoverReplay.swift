@@ -3,12 +3,12 @@ import Synchronization
 
 /// The state of `--failover-replay` that a node's shards share. `docs/internals/failover-replay.md` has the design.
 package final class FailoverReplay: Sendable {
-    /// The messages of one node for one replay.
+    /// The messages that one node contributes to a replay.
     package struct Source: Sendable {
         var buffer: ReplayBuffer
-        /// Converts that node's times to this one's.
+        /// The offset that converts the contributing node's times to this node's clock.
         var shift: Int64
-        /// On this node's clock.
+        /// The time at which the replay starts, on this node's clock.
         var since: UInt64
 
         package init(_ buffer: ReplayBuffer, shift: Int64, since: UInt64) {
@@ -78,14 +78,14 @@ package final class FailoverReplay: Sendable {
     package func attach(to broker: Broker) async {
         for index in broker.shards.indices {
             _ = await broker.query(index) { shard in
-                // The shards' own streams come first.
+                // The recorders' stream numbers follow those of the shards.
                 let stream = shard.shared.firstStream + UInt64(shard.shared.shardCount + index)
                 shard.delivery.recorder = ReplayRecorder(self, stream: stream)
             }
         }
     }
 
-    /// Includes every message that the broker has accepted before the call.
+    /// Returns the buffer, including every matching message that the broker has accepted before the call.
     package func messages(of broker: Broker) async -> ReplayBuffer {
         for index in broker.shards.indices { _ = await broker.query(index) { $0.delivery.recorder?.flush() } }
         return self.buffer.withLock { $0 }
@@ -101,7 +101,8 @@ package final class FailoverReplay: Sendable {
         }
     }
 
-    /// After a start, only the peers know the interrupted connections.
+    /// Whether a ticket may exist for the client. This is always so just after startup, when only the peers know which
+    /// connections were interrupted.
     func mayHaveTicket(for client: ReplaySubscriber, now: UInt64) -> Bool {
         now < self.startedAt.shifted(by: self.milliseconds) || self.withTickets { $0.hasCandidates(for: client) }
     }

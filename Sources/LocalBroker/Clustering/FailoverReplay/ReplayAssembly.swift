@@ -6,7 +6,7 @@ import Protocol
 /// each topic's retained value in its place.
 struct ReplayAssembly {
     private struct Item {
-        /// On the broker's clock.
+        /// When the message was accepted, on the broker's clock.
         var time: UInt64
         /// The index in `messages`.
         var index: Int
@@ -17,7 +17,7 @@ struct ReplayAssembly {
 
     private struct Topic {
         var name: [UInt8]
-        /// The round's subscriptions that match it; empty if the client gets none of its messages.
+        /// The round's subscriptions that match the topic; empty if the client gets no messages on it.
         var subscriptions: [ReplayRound.Subscription]
     }
 
@@ -195,7 +195,8 @@ struct ReplayAssembly {
         return item.map { (lastOlder.map { $0 + 1 } ?? 0, $0) }
     }
 
-    /// A deletion is an empty message, whose pointers are valid during the call.
+    /// Calls `body` with a retained value, or with an empty message if the value was deleted. The message's pointers
+    /// are valid only during the call.
     private mutating func withValue(
         of entry: RetainedEntry,
         for subscription: ReplayRound.Subscription,

@@ -48,7 +48,8 @@ package struct ReplayBuffer: Sendable {
         }
     }
 
-    /// Reads from a position on. If that was evicted or precedes `time`, the result starts at a later page.
+    /// Reads the bytes that start at `position`. If those were evicted or are older than `time`, the result starts at a
+    /// later page.
     package func read(from position: Int, since time: UInt64, bytesMax: Int) -> (position: Int, bytes: [UInt8]) {
         let start = min(max(position, self.pages.first { $0.lastTime >= time }?.position ?? self.end), self.end)
         var bytes: [UInt8] = []
@@ -58,7 +59,7 @@ package struct ReplayBuffer: Sendable {
         return (start, bytes)
     }
 
-    /// The entries of each shard are in order.
+    /// Visits the entries from `time` on. Entries that the same shard recorded are visited in order.
     func forEachEntry(since time: UInt64, _ body: (Entry) -> Void) {
         for page in self.pages where page.lastTime >= time {
             _ = Self.forEachEntry(in: page.bytes) { if $0.time >= time { body($0) } }

@@ -6,14 +6,14 @@ import Protocol
 ///
 /// Owned by the shard's event loop.
 final class ReplayProgress {
-    /// How long the live copy of a replayed message may be in transit, and how long any message may be when its
-    /// connection ends.
+    /// `liveCopyMilliseconds` is how long the live copy of a replayed message may be in transit. `transitMilliseconds`
+    /// is how long any message may have been in transit when a connection ends.
     private static let liveCopyMilliseconds: Int64 = 30_000
     private static let transitMilliseconds: Int64 = 2_000
-    /// Each restart of a node begins new streams.
+    /// Limits the streams that are tracked, because each restart of a node begins new ones.
     private static let streamsMax: Int = 256
 
-    /// These bound the work and the memory for a client that subscribes again and again.
+    /// `roundsMax` and `filterBytesMax` bound the work and the memory for a client that subscribes repeatedly.
     private static let roundsMax: Int = 1_024
     private static let filterBytesMax: Int = 1 << 20
     /// The estimated memory for a subscription, without its filter.
@@ -22,7 +22,7 @@ final class ReplayProgress {
     let replay: FailoverReplay
     var subscriber: ReplaySubscriber
     private let subscribesUntil: UInt64
-    /// In order. A topic belongs to the first round that matches it.
+    /// The rounds, oldest first. A topic belongs to the first round that matches it.
     private var rounds: [ReplayRound] = []
     private var filterBytes: Int = 0
     /// Live messages pass unchecked after this time.
@@ -92,7 +92,7 @@ final class ReplayProgress {
             }
         }
         if !rewound.isEmpty {
-            // A backlog can be older than the time in transit.
+            // The unsent messages can be older than `transitMilliseconds`, so the replay must start earlier.
             delivered.merge(self.delivered.mapValues(\.sequence)) { own, _ in own }
             ticket.since = max(now.shifted(by: -self.replay.milliseconds), self.subscribedAt ?? 0)
         }

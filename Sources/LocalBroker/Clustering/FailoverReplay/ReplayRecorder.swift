@@ -20,7 +20,8 @@ final class ReplayRecorder {
         self.lastID = MessageID(stream: stream, sequence: MessageID.replayOnlyBit)
     }
 
-    /// Also gives a matching message an identity, by which a subscriber's node recognizes its live copy.
+    /// Records a message that matches the filters. It also ensures that the message has an identity, by which a
+    /// subscriber's node recognizes the live copy.
     func record(_ message: inout MessageView, from publisher: Session?, at time: UInt64) {
         guard self.filters.match(message.topic) else { return }
         if !message.id.isPresent {
@@ -44,7 +45,7 @@ final class ReplayRecorder {
         }
     }
 
-    /// Passes on a nearly full page without copying it.
+    /// Appends the current page to the node's buffer. A nearly full page is not copied.
     func flush() {
         guard self.count > 0 else { return }
         var page = exchange(&self.page, with: [])

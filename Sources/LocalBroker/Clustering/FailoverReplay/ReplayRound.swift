@@ -18,11 +18,12 @@ final class ReplayRound {
     }
 
     let subscriptions: [Subscription]
-    /// The session's queue has its QoS 1 and 2 messages, so only QoS 0 is replayed.
+    /// The round is for a resumed session. Its queue has the QoS 1 and 2 messages, so only QoS 0 is replayed.
     let isResumed: Bool
     /// The live messages that wait for the replay; nil once they no longer have to wait.
     var held: SessionQueue?
-    /// By stream, the last replayed message. Live copies up to it may still be in transit.
+    /// The sequence number of the last replayed message in each stream. Live copies of the replayed messages may still
+    /// be in transit.
     private var replayed: [UInt64: UInt64] = [:]
 
     init(_ subscriptions: [Subscription], isResumed: Bool, isPending: Bool) {

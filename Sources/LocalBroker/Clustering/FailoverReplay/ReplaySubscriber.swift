@@ -1,6 +1,7 @@
 import DunlinClusterTypes
 
-/// A connection with a subscription to replayed topics, as all nodes know it. Times are on the holder's broker clock.
+/// A connection with a subscription to replayed topics, as all nodes know it. Times are on the broker clock of the node
+/// that holds this value.
 package struct ReplaySubscriber: Codable, Hashable, Sendable {
     package struct Process: Codable, Hashable, Sendable {
         package var name: String
@@ -16,15 +17,15 @@ package struct ReplaySubscriber: Codable, Hashable, Sendable {
         var connection: UInt64
     }
 
-    /// How many of its filters identify a client whose ID changes.
+    /// The maximum number of filters that are used to identify a client whose ID changes.
     static let filtersMax: Int = 16
 
     package var key: Key
-    /// Hashes of the user name with the client ID, and with the IP address and each filter. A persistent session has only
-    /// the first.
+    /// `identity` is a hash of the user name and the client ID. Each of the `aliases` is a hash of the user name, the
+    /// IP address and one filter. A persistent session has no aliases.
     var identity: UInt64
     var aliases: [UInt64] = []
-    /// Set once the connection has ended through a stop or a move of the virtual address.
+    /// Set once the connection has ended because the node stopped or the virtual address moved.
     var ticket: ReplayTicket?
 
     package var isOpen: Bool { self.ticket == nil }
@@ -40,7 +41,7 @@ package struct ReplayTicket: Codable, Hashable, Sendable {
     package var time: UInt64
     /// No earlier message is replayed. It precedes `time` by as long as a message may have been in transit.
     package var since: UInt64
-    /// By stream, the last message that the client was sent.
+    /// The sequence number of the last message that was sent to the client from each stream.
     var delivered: [UInt64: UInt64] = [:]
     /// The process that failed; nil if it reported the end of the connection.
     package var failed: ReplaySubscriber.Process?

@@ -5,7 +5,7 @@ package struct ReplayTickets: Sendable {
     /// The time of the last contact with each unresponsive or ended process.
     package typealias Failures = [ReplaySubscriber.Process: UInt64]
 
-    /// A client that only resembles the ticket's owner does not take the ticket from it.
+    /// How a client was matched with a ticket. A match by alias leaves the ticket available to its owner.
     package enum Use: Int, Codable, Sendable {
         case byAlias, byOwner
     }
@@ -14,7 +14,7 @@ package struct ReplayTickets: Sendable {
     package static let lifetimeMilliseconds: Int64 = 2 * 3_600_000
 
     private var subscribers: [Key: ReplaySubscriber] = [:]
-    /// By identity and alias.
+    /// The subscribers' keys, indexed by identity and by alias.
     private var index: [UInt64: Set<Key>] = [:]
     private var uses: [Key: (use: Use, time: UInt64)] = [:]
 
@@ -68,7 +68,7 @@ package struct ReplayTickets: Sendable {
 
     /// The interrupted connections that the client may continue, oldest first.
     ///
-    /// - Parameter earliest: an older connection counts only if it had the same client ID.
+    /// - Parameter earliest: a connection that ended before this time counts only if it had the same client ID.
     package func candidates(for client: ReplaySubscriber, failures: Failures, earliest: UInt64) -> [ReplaySubscriber] {
         func interrupted(_ keys: Set<Key>) -> [ReplaySubscriber] {
             keys.compactMap { key -> ReplaySubscriber? in
@@ -89,7 +89,7 @@ package struct ReplayTickets: Sendable {
         return interrupted(similar).filter { $0.ticket?.time ?? 0 >= earliest }
     }
 
-    /// - Returns: the client's ticket, and what the other nodes must `note`.
+    /// - Returns: the client's ticket, and the uses that the other nodes must pass to `note`.
     package mutating func take(
         for client: ReplaySubscriber,
         failures: Failures,

@@ -76,7 +76,7 @@ package final class ArrivingSession {
     ///
     /// - Parameters:
     ///   - image: the result of `DepartingSession.takeResidual`.
-    ///   - shift: as for `complete`.
+    ///   - shift: how far this node's clock for message expiry is ahead of the source's.
     /// - Returns: false if the image is malformed.
     package func addResidual(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
         guard let residual = SessionImage.decodeMessages(image, shift: shift) else { return false }

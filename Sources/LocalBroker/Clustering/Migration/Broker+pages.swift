@@ -69,7 +69,7 @@ extension Broker {
             body(shard, session?.clientID == ClientID(text: claim.clientID) ? session : nil)
         }
         let index: Int = Int(claim.target.shard)
-        // `finish` reaches the link shard without its mailbox, and must not overtake this call.
+        // Run directly on the link shard. `finish` bypasses that shard's mailbox, and would overtake a posted call.
         guard index == Shard.linkShard else { return self.shared.mailboxes[index].post(.command(run)) }
         self.linkShard.beginTick()
         run(self.linkShard)

@@ -7,7 +7,7 @@ package final class DepartingSession {
     private let shard: Shard
     private let session: Session
     private let cutover: MigrationCutover
-    /// Nil unless its queue is sent in pages.
+    /// Nil unless the session's queue is sent in pages.
     private var pages: PageSource?
     /// The session's subscriptions, encoded by `SessionImage`.
     package let subscriptions: ByteBuffer
@@ -151,7 +151,7 @@ extension DepartingSession {
         }
     }
 
-    /// Deletes the messages that the destination has reported as durable, if the head offered that.
+    /// Deletes the messages that the destination has reported as durable, if `head` was called with `releases`.
     package func release(through number: UInt64) {
         self.pages?.release(through: number)
     }

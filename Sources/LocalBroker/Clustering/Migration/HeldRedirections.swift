@@ -2,8 +2,8 @@ import NIOCore
 
 /// The redirected messages that a session has declined while another copy of it is about to be merged in.
 ///
-/// That copy no longer receives them, and only its ledger shows whether they are meant for the session. They need no storage,
-/// because the copy's node keeps its own until the merge is stored.
+/// The other copy no longer receives these messages, and only its ledger shows whether they are meant for the session.
+/// They need not be stored, because the other node keeps its copy until the merged session is stored.
 ///
 /// Owned by the shard's event loop.
 final class HeldRedirections {
@@ -20,7 +20,7 @@ final class HeldRedirections {
     func deliver(to session: Session, on shard: Shard) {
         shard.beginTick()
         var receivers = self.receivers.makeIterator()
-        // The publishers have long had their acknowledgements, so there is nobody to slow down.
+        // The publishers were acknowledged long ago, so backpressure does not apply.
         var context = PublishContext()
         // The session copies each message before this closure returns.
         self.records.withUnsafeReadableBytes { records in

@@ -24,10 +24,10 @@ final class MigrationCutover {
     var storedOutsideQueue: Set<UInt64> = []
     /// The outbox segment with the session's new messages for share groups; nil if there are none.
     var shareSegment: UInt64?
-    /// Protects `residual` against failures.
+    /// Stores the messages in `residual`, so that they survive a failure of this node.
     weak var residualQueue: ResidualQueue?
-    /// If set, it serves as the marker of every node that has not sent one. `LaggingPeers` filters out the messages that
-    /// the session must refuse before they get here.
+    /// If set, this fan-out number serves as the marker of every node that has not sent one. `LaggingPeers` has already
+    /// filtered out the messages that the session must refuse.
     var takesUnmarkedAfter: UInt64?
     /// The session has been encoded for the destination.
     var isCaptured = false

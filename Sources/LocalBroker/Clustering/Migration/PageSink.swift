@@ -17,9 +17,9 @@ final class PageSink {
     private let session: Session
     private let target: Target
     private let shares: [UInt16: UInt16]
-    /// Ends a migration that cannot catch up with the publishers.
+    /// The limit on the total size of the pages. It ends a migration that cannot catch up with the publishers.
     private let bytesMax: Int
-    /// How much is stored between two releases; nil if nothing is released.
+    /// How many bytes are stored before the source may next delete messages; nil if the source deletes none.
     private let syncBytes: Int?
     private var bytes: Int = 0
     private var syncedBytes: Int = 0
@@ -146,7 +146,7 @@ final class PageSink {
 extension PageSink: Sendable {}
 
 extension Session {
-    /// Whether it awaits the reply to a claim, and no request to discard it is waiting.
+    /// Whether the session awaits the reply to a claim, and no request to discard the session is waiting.
     var acceptsPages: Bool {
         let isClaiming: Bool = self.phase == .arriving || self.phase == .present && self.isMerging
         return isClaiming && !self.heldShardTransfers.contains { $0.discards }

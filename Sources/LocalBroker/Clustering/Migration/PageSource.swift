@@ -15,7 +15,7 @@ final class PageSource {
 
     private static let countMax: Int = 2_000
     private static let remainderReadBytes: Int = 1 << 20
-    /// If this many messages were read and not released, the destination is taken to have declined releasing.
+    /// After this many messages have been read but not released, the destination is assumed not to release any.
     private static let unreleasedMax: Int = 400_000
 
     private let shard: Shard
@@ -60,7 +60,7 @@ final class PageSource {
         if self.requests.count == 1 { self.later { self.serve() } }
     }
 
-    /// Reads all messages that no page has carried. The session must accept no more.
+    /// Reads all messages that were not sent in a page. The session must have stopped accepting messages.
     func readRemainder(after earlier: SessionQueue = SessionQueue(), _ done: @escaping (SessionQueue) -> Void) {
         self.end = min(self.end, self.session.state.queue.lastMessage)
         var messages: SessionQueue = earlier

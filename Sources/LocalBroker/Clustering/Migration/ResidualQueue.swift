@@ -21,7 +21,8 @@ package final class ResidualQueue {
 
     /// The number of the chunk with the messages that had not been forwarded when the routes were removed.
     package static let finalChunk: Int = 0
-    /// The session's client may still be connected to the destination, so its expiry interval may not have begun.
+    /// How long the stored queue's expiry is postponed. The client may still be connected to the destination, so its
+    /// expiry interval may not have begun.
     private static let expiryPostponedSeconds: UInt32 = 3_600
 
     package let clientID: String
@@ -82,7 +83,8 @@ package final class ResidualQueue {
 
     // MARK: The migration
 
-    /// Call it in the tick that deletes the session from storage, and before the deletion.
+    /// Stores the residual queue as the session leaves. Call it before the session is deleted from storage, and in the
+    /// same tick.
     func onLeaving(_ session: Session) {
         guard session.state.storedNumber != 0, session.state.expirySeconds > 0 else { return }
         let copy: Session = self.makeProvisional(of: session)
@@ -147,8 +149,8 @@ package final class ResidualQueue {
 
     // MARK: Storage
 
-    /// The migrated session descends from the copy's original. A merge therefore restores no subscription, and the copy
-    /// ends if the session has ended.
+    /// Creates the provisional session that stores the messages. Its original is an ancestor of the migrated session,
+    /// so a merge restores no subscription, and the provisional session ends if the migrated one has ended.
     private func makeProvisional(of session: Session) -> Session {
         let latest: SessionHome = SessionHome(
             node: self.shard.shared.nodeEpoch.load(ordering: .relaxed),

@@ -314,7 +314,7 @@ extension Broker {
     /// How many times `add` follows a session that keeps changing shards.
     private static let placesMax = 16
 
-    /// Safe on any loop.
+    /// Posts residual messages to the session's shard, and retries if the session has moved. Safe on any loop.
     private func add(
         _ residual: SessionQueue,
         _ migration: UInt64,

@@ -71,7 +71,7 @@ enum SessionImage {
         self.encode(state.queue, into: &buffer)
         self.encode(state.offlineDeadlines, nowMilliseconds, into: &buffer)
         self.encode(state.failedPrimary, into: &buffer)
-        // A carried identifier is written twice.
+        // Writing an identifier twice marks it as carried (`carriedIdentifiers`).
         let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
         buffer.writePacketIDs(state.owedReleases.all + carried + carried)
         buffer.writeInteger(state.mergeEpoch)

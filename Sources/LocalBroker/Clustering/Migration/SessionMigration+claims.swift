@@ -142,8 +142,8 @@ extension SessionMigration {
             self.shard.reconciler.histories.onArrived(session)
         }
         if !isFound { self.shard.limitSessions(connection, &request) }
-        // The client disconnected without learning of the new session, so that must not persist. The client may still
-        // find its old session when it reconnects.
+        // The client disconnected without learning of the new session, so the session must not persist. The client may
+        // still find its old session when it reconnects.
         if !isFound, !connection.isOpen { request.expirySeconds = 0 }
         if let reason = reply.refusal, connection.isOpen {
             // A refused CONNECT must not change the expiry interval of an existing session.

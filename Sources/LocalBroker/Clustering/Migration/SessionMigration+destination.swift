@@ -3,7 +3,7 @@ import Protocol
 
 /// The destination side: receiving a session from the source node and passing it to the shard that claimed it.
 extension SessionMigration {
-    /// Longer than the timeout for an unresponsive replica node.
+    /// How long `awaitReplica` waits at most. This is longer than the timeout for an unresponsive replica node.
     static let replicaTimeout: TimeAmount = .seconds(3)
 
     // MARK: On the link shard
@@ -47,7 +47,7 @@ extension SessionMigration {
         let from: SubscriberID = session.subscriberID
         self.shard.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) {
             session in
-            // Messages for its share groups have no other receiver yet.
+            // No other session has received the messages for this session's share groups.
             self.redistributeShares(of: session)
             self.shard.forget(session)
         }
@@ -81,7 +81,7 @@ extension SessionMigration {
         }
         self.shard.retire(session, operations) { session in
             var reply: ClaimReply = reply
-            // Their routes were just removed, so the merge must not add these subscriptions.
+            // The routes of the `known` filters were just removed, so the merge must not add those subscriptions.
             for filter in known { session.state.subscriptions[filter] = nil }
             self.shard.reconciler.allowForDuplicates(in: session)
             reply.states.append(session.state)
@@ -145,7 +145,7 @@ extension SessionMigration {
         else { return nil }
         self.shard.beginTick()
         let holdsJournal: Bool = self.shard.journal.arriving.contains(session.slot)
-        // The publisher is at another node, so there is nobody to slow down here.
+        // The publisher is on another node, so backpressure does not apply here.
         var context = PublishContext()
         residual.forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }

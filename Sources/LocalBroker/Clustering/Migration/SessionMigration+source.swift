@@ -103,7 +103,8 @@ extension SessionMigration {
         guard session.isBridge || cutover.heldCount < self.shard.configuration.maximumQueuedMessages,
             cutover.heldBytes + message.payload.count < bytesMax
         else {
-            // The destination receives the other messages itself, but this session lacks them after a rollback.
+            // The destination receives all but residual and shared messages directly. After a rollback, however, this
+            // session lacks the message.
             session.lacksEarlier(self.shard.shared)
             guard isResidual || share != 0 else { return }
             self.shard.statistics.droppedQueueFull += 1
@@ -135,8 +136,8 @@ extension SessionMigration {
         let from: SubscriberID = session.subscriberID
         let filters: [FilterKey] = session.state.subscriptions.keys.filter { !keepsRoutes || $0.isShared }
         self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
-            // The messages that it had queued for its share groups have migrated with it. Those that it was given after
-            // it had been encoded go to other members.
+            // The messages that the session had queued for its share groups have migrated with it. Those that arrived
+            // after the session was encoded go to other members.
             session.state.queue = cutover.copies
             cutover.copies = SessionQueue()
             self.redistributeShares(of: session)
@@ -181,8 +182,8 @@ extension SessionMigration {
 
     /// Stores a message that a departing session does not queue, because it is meant for the destination.
     ///
-    /// The sender discards the message once this node acknowledges it. Without it the replica would have a gap, which
-    /// the destination could not fill in order.
+    /// The sender discards the message once this node acknowledges it. If it were not stored, the replica would have a
+    /// gap, which the destination could not fill in order.
     func storeOutsideQueue(
         _ message: MessageView,
         _ entry: SessionQueue.Entry,

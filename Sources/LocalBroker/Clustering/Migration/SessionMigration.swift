@@ -10,7 +10,8 @@ import Protocol
 struct SessionMigration {
     let shard: Shard
 
-    /// Gives a session its state from another shard or node. Messages queued here in the meantime follow that state's.
+    /// Gives a session its state from another shard or node. Messages that were queued here in the meantime follow the
+    /// messages of that state.
     func adopt(_ state: SessionState, into session: Session) {
         let early: SessionQueue = session.state.queue
         let epoch: UInt64 = session.state.epoch

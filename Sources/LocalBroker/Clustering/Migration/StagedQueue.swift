@@ -10,7 +10,7 @@ import Protocol
 final class StagedQueue {
     private let shard: Shard
     private let head: QueueHead
-    /// Holds the queue for the shard's storage methods. It is in no slot and has no routes.
+    /// A placeholder session that holds the queue for the shard's storage methods. It has no slot or routes.
     private let holder: Session
     private var hasSessionRow: Bool = false
     private var lastStoredPacketID: UInt16 = 0
@@ -51,7 +51,7 @@ final class StagedQueue {
         self.holder.isUnstored = true
         self.shard.storeSession(self.holder, disconnectedAt: self.shard.nowMilliseconds)
         self.shard.storeEarly(self.holder)
-        // A merge discards the will of the remainder.
+        // Store the will here too, because a merge with the source's remainder discards the remainder's will.
         guard let deadlines = self.head.state.offlineDeadlines, let will = deadlines.will else { return }
         self.shard.storeWill(will, of: self.holder, dueAt: deadlines.willDueAt)
     }
@@ -88,7 +88,7 @@ final class StagedQueue {
         self.shard.forgetStored(self.holder, hasEnded: false)
     }
 
-    /// The record points into a page, and is valid only during the call.
+    /// Appends one message. `record` points into a page, and is valid only during the call.
     private func append(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer) {
         let holder: Session = self.holder
         var entry: SessionQueue.Entry = entry

@@ -13,7 +13,10 @@ package enum OutboxRecords {
         Self.select(records) { $0.id.isPresent && $0.groups.isEmpty }.records
     }
 
-    /// - Parameter shares: a subsequence of the records for share groups. Those that are found are consumed.
+    /// Returns `records` without those in `shares`.
+    ///
+    /// - Parameter shares: records for share groups, in the same order as in `records`. Each one that is found is
+    ///   removed from this buffer too.
     package static func removing(_ shares: inout ByteBuffer, from records: ByteBuffer) -> ByteBuffer {
         var encoded = ByteBuffer()
         return Self.select(records) { (message: MessageView) -> Bool in

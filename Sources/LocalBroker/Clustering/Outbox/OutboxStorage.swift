@@ -29,7 +29,8 @@ package struct OutboxStorage {
     /// Returns the outbox that was loaded with the sessions. Later calls return nil.
     package func takeLoaded() -> StoredOutbox? { self.shard.loadedOutbox.take() }
 
-    /// While it is true, messages for the peer's persistent sessions are refused if the disk is full.
+    /// Sets whether the outbox is storing a peer's messages. While it is, messages for the peer's persistent sessions
+    /// are refused if the disk is full.
     package func setStoring(_ isStoring: Bool, for peer: PeerSlot) {
         self.shard.shared.outboxPeers.set(peer, isStoring)
     }

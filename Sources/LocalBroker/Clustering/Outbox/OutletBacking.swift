@@ -11,10 +11,10 @@ package protocol OutletBacking: AnyObject {
     /// Adds all unconfirmed messages to the link shard's next write.
     func storeUnconfirmed()
 
-    /// Adds records that bypass the link to that write.
+    /// Adds records that bypass the link to the link shard's next write.
     func storeDiverted(_ records: ByteBuffer)
 
-    /// Takes new messages in place of the link, until that has caught up.
+    /// Makes the outbox accept new messages in place of the link, until the link has caught up.
     func divert()
 
     /// These records have been taken from the link for other members of their share groups.

@@ -7,13 +7,13 @@ package struct StoredOutbox: Sendable {
         package var bytes: Int
     }
 
-    /// No client can use this prefix, and no bridge's name begins with a slash.
+    /// The prefix of each segment's client ID. No client can use it, and no bridge's name begins with a slash.
     static let clientPrefix: String = "$bridge//outbox/"
     static let settingPrefix: String = "outbox/"
 
     /// Oldest first.
     package private(set) var segments: [Segment] = []
-    /// By name, without the prefix.
+    /// The outbox's settings, keyed by name without `settingPrefix`.
     package private(set) var settings: [String: String] = [:]
     /// The filters of this node's former persistent sessions, which other nodes have adopted, with their highest QoS.
     package private(set) var adoptedFilters: [[UInt8]: UInt8] = [:]

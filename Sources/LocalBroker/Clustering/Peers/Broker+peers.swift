@@ -14,7 +14,8 @@ package protocol BrokerObserver: Sendable {
 
     /// Calls `done` once, on any loop, when the peers have confirmed all changes reported so far, or after a timeout.
     ///
-    /// - Parameter isPersistent: a persistent QoS 1 or 2 subscription depends on it, which justifies a longer wait.
+    /// - Parameter isPersistent: the changes include a persistent QoS 1 or 2 subscription, which justifies a longer
+    ///   wait.
     func whenPeersKnow(isPersistent: Bool, _ done: @escaping @Sendable (_ isConfirmed: Bool) -> Void)
 }
 
@@ -29,7 +30,7 @@ extension Broker {
     /// The scheduler in which the links' long jobs take turns with the broker's.
     package var linkJobScheduler: LoopJobScheduler { self.linkShard.jobScheduler }
 
-    /// The clock by which messages expire; on the link loop.
+    /// The time on the clock by which messages expire. Read it only on the link loop.
     package var nowMilliseconds: UInt64 { self.shared.clock.milliseconds(at: self.linkLoop.now) }
 
     /// The wall clock, in milliseconds since the Unix epoch; safe on any loop.
@@ -139,7 +140,7 @@ extension Broker {
         self.linkShard.publishFromPeer(peer, records, routed: routed, position: position, stored: stored)
     }
 
-    /// Matches a peer's messages in advance. Must be called on that shard's loop.
+    /// Matches a peer's messages in advance. Must be called on the loop of the shard `index`.
     package func route(_ records: ByteBuffer, onShard index: Int) -> RoutedBatch {
         // The result holds no pointers into the records.
         records.withUnsafeReadableBytes { self.shards[index].value.delivery.route($0) }
@@ -209,8 +210,8 @@ extension Shard {
         stored: @escaping () -> Void
     ) -> (count: Int, areStored: Bool) {
         self.beginTick()
-        // Sessions may change slots while the messages are delivered. Only this loop changes which peers they refuse,
-        // so that cannot change during the call.
+        // Sessions may change slots while the messages are delivered. The peers that a session refuses cannot change
+        // during the call, because only this loop changes them.
         let isLaggingPeer: Bool = !self.delivery.sessions(refusing: peer).isEmpty
         var intake = PeerIntake(context: PublishContext(scope: .clients, node: peer, isFromLaggingPeer: isLaggingPeer))
         if let routed, !isLaggingPeer, self.delivery.isCurrent(routed) {
@@ -263,7 +264,8 @@ extension Shard {
                 ? self.delivery.publishToGroups(message, isOwnFirst: true)
                 : self.delivery.publish(message, intake.context).awaits
             if awaits.storage, message.qos != .atMostOnce { intake.areStored = false }
-            // A share group's message was passed on. Waiting for that peer could deadlock if it does the same.
+            // A share group's message was forwarded to another peer. Waiting for that peer could deadlock if it also
+            // waits for this node, so the message is stored instead.
             if awaits.peers, self.storeForwarded() { intake.areStored = false }
         }
         intake.count += count

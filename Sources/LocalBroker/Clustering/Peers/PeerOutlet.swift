@@ -11,7 +11,7 @@ package typealias PeerSlot = UInt32
 /// Fields used for every message are exempt from the exclusivity check, as those of `Shard` are: only the record encoder
 /// runs while one of them is being changed.
 package final class PeerOutlet {
-    /// Changes if another node takes the peer's place.
+    /// The peer's name. It changes if another node takes the peer's place.
     package var name: String
     package let slot: PeerSlot
     /// Records, each preceded by its length as a variable byte integer.

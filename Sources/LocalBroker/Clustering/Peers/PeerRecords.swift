@@ -15,17 +15,17 @@ struct PeerRecords: Sendable {
 
 /// Encodes a shard's messages for peers, so that the link loop only has to append them to its outlets.
 ///
-/// The records are posted in one mailbox message with the link shard's `CrossShardBuffer`, so no migration marker can separate the
-/// two. They are handled before the outbox. To keep the order, once one message has to go through the outbox, so do all
-/// further ones until the next post.
+/// The records are posted in one mailbox message with the link shard's `CrossShardBuffer`, so no migration marker can
+/// separate the two. The link shard handles the records first. To keep the order, once one message has to go through
+/// the `CrossShardBuffer`, so do all further ones until the next post.
 struct PeerEncoder {
     private var batches: [PeerRecords] = []
     /// Indices into `batches`, by peer slot.
     private var indices: [Int?] = []
     private var isBypassed: Bool = false
 
-    /// - Returns: false if the message must go through the outbox. Retained messages, wills and messages for share
-    ///   groups do, because their handling depends on state of the link loop.
+    /// - Returns: false if the message must go through the `CrossShardBuffer`. Retained messages, wills and messages
+    ///   for share groups must, because their handling depends on state of the link loop.
     mutating func add(_ message: MessageView, qos: QoS, for receiver: CrossShardBuffer.Receiver, serial: UInt64) -> Bool
     {
         if receiver.kind != .peer || message.retain || message.groups.count > 0 || message.id.isWill {

@@ -23,7 +23,7 @@ struct PeerResponsiveness: Sendable {
         self.isOnProbation(at: now) ? min(normal, Self.shortTimeout + writeDelay) : normal
     }
 
-    /// How long the peer has owed confirmations without sending any.
+    /// How long the peer has had unconfirmed messages without confirming any.
     func stallTime(at now: NIODeadline) -> TimeAmount { now - (self.stall?.since ?? now) }
 
     /// - Parameter sent: the position of the last message for the peer.

@@ -4,9 +4,9 @@ import Synchronization
 
 /// A batch of a peer's messages, matched with this node's subscribers in advance.
 ///
-/// Any shard can compute it, because that changes nothing. The link loop applies it when the batch's turn comes, and only
-/// if it sees the same routes to sessions. The effect is therefore the same as if the link loop had matched the messages
-/// itself, and ordering, migration markers and acknowledgements need no further rules.
+/// Any shard can compute a batch, because matching has no side effects. The link loop applies the batch in its turn,
+/// and only if the routes to sessions are unchanged. The effect is therefore the same as if the link loop had matched
+/// the messages itself, and ordering, migration markers and acknowledgements need no further rules.
 package struct RoutedBatch: Sendable {
     /// Consecutive messages that were matched.
     struct Run: Sendable {
@@ -25,12 +25,12 @@ package struct RoutedBatch: Sendable {
         case unmatched(Range<Int>)
     }
 
-    /// Matching stops after this many routes, which bounds the size of the outboxes.
+    /// Matching stops after this many routes, which bounds the size of the `crossShardBuffers`.
     package static let routesMax: Int = 64 << 10
 
     /// See `RoutingReader.sessionGeneration`.
     let generation: UInt64
-    /// By shard.
+    /// The matched messages and their receivers, indexed by shard.
     fileprivate(set) var crossShardBuffers: [CrossShardBuffer]
     fileprivate(set) var steps: [Step] = []
     package fileprivate(set) var routeCount: Int = 0
@@ -66,7 +66,7 @@ extension Delivery {
         while batch.routeCount < RoutedBatch.routesMax, let message = MessageRecord.next(in: records, at: &end) {
             defer { start = end }
             let origin: MessageOrigin? = message.origin.count > 0 ? MessageOrigin(message.origin) : nil
-            // What happens to these messages depends on those before them.
+            // The handling of these messages depends on earlier ones, so they are left to the link loop.
             guard !message.retain, !message.id.isWill, message.groups.count == 0, origin?.earlier == nil else {
                 batch.finish(&run, before: start..<end)
                 continue
@@ -112,7 +112,7 @@ extension Delivery {
 
     /// Delivers a run to the link shard's sessions, and passes it on to the other shards.
     ///
-    /// - Parameter crossShardBuffers: the batch's outboxes, read up to the start of the run.
+    /// - Parameter crossShardBuffers: the batch's buffers for the shards, read up to the start of the run.
     func apply(_ run: RoutedBatch.Run, from crossShardBuffers: inout [ByteBuffer], peer: PeerSlot) {
         if !run.origins.isEmpty {
             self.shared.takenMessages.withLock { for origin in run.origins { $0.note(origin) } }

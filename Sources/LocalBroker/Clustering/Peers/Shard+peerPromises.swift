@@ -162,7 +162,8 @@ extension Shard {
 
     // MARK: On the link loop
 
-    /// Stores what this tick has forwarded to persistent sessions of peers. Returns false if there is no outbox.
+    /// Stores the messages that this tick has forwarded to peers' persistent sessions. Returns false if there is no
+    /// outbox.
     func storeForwarded() -> Bool {
         let backings: [any OutletBacking] = self.peerPromises.peers.compactMap {
             self.delivery.outlets[Int($0)]?.backing
@@ -309,7 +310,7 @@ final class PeerWait {
         self.pending = (shard, done)
     }
 
-    /// Counts the messages once, however many peers time out.
+    /// Adds the wait's messages to `unconfirmedByPeers` once, however many peers time out.
     fileprivate func countUnconfirmed() {
         self.pending?.shard.statistics.unconfirmedByPeers += UInt64(exchange(&self.uncountedMessages, with: 0))
     }

@@ -9,8 +9,8 @@ final class AbsenceState: Sendable {
     /// A member is absent, or has returned only recently.
     let awaitsMembers: Atomic<Bool> = Atomic(false)
     let endedSessions: Mutex<EndedSessionLog> = Mutex(EndedSessionLog())
-    /// Another node has adopted the sessions of this node's previous process, from a replica that had everything which
-    /// that process had acknowledged.
+    /// Another node has adopted the sessions of this node's previous process, from a replica with everything that the
+    /// process had acknowledged.
     let wereSessionsAdopted: Atomic<Bool> = Atomic(false)
     let hasServed: Atomic<Bool> = Atomic(false)
     let isRestored: Atomic<Bool> = Atomic(false)
@@ -39,7 +39,7 @@ extension BrokerShared {
 }
 
 extension Broker {
-    /// For the link loop only.
+    /// Records which members are absent, and whether to keep data for their return. For the link loop only.
     package func setAbsentMembers(_ contacts: [LastContact], areAwaited: Bool) {
         self.shared.setAwaitsMembers(areAwaited)
         let deletions: [JournalEntry] = self.shared.absence.endedSessions.withLock { log in

@@ -48,7 +48,7 @@ extension Broker {
 
     package var ledgerOverflowCount: UInt64 { self.shared.reconciliation.overflows.load(ordering: .relaxed) }
 
-    /// Frees what was recorded for merges and stale wills that can no longer occur. For the link loop only.
+    /// Frees the records for merges and stale wills that can no longer occur. For the link loop only.
     ///
     /// - Parameter isHealthy: the cluster has been healthy since the last call.
     package func sweepLedgers(isHealthy: Bool) {
@@ -87,8 +87,8 @@ extension Broker {
         self.reviewProvisionalSessions { $0.onDead(node: bootEpoch) }
     }
 
-    /// All members are present, so every process except these has ended. A session that was recovered from such a
-    /// process may have missed the proof of that because of a restart or a migration.
+    /// Treats every process that is not in `bootEpochs` as dead, because all members are present. A session that was
+    /// recovered from such a process may have missed the proof of its death because of a restart or a migration.
     package func onAllMembersPresent(bootEpochs: Set<UInt64>) {
         for mailbox in self.shared.mailboxes {
             mailbox.post(

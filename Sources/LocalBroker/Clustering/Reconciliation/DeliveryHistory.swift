@@ -156,7 +156,7 @@ extension Session {
     /// Whether a peer has lowered this message to QoS 0 because it does not know yet that a recovered session is here.
     /// It has then also routed the message to the original session, at the subscription's QoS.
     ///
-    /// - Parameter message: one with an identity, which QoS 0 publications lack.
+    /// - Parameter message: a message that has an identity. Messages that were published at QoS 0 have none.
     func expectsFromMerge(_ message: MessageView) -> Bool {
         guard message.qos == .atMostOnce, message.stamp == 0, !message.id.isWill, self.state.ledger?.isRestored == true
         else { return false }

@@ -4,11 +4,12 @@
 /// therefore notes what a history contains, and removes that part once the cluster has been healthy for as long as the
 /// history of any other session lasts. The session may have been at other nodes in between.
 struct DeliveryHistoryAging: Sendable {
-    /// Two sweeps retire a ledger, and two more delete its history.
+    /// How many sweeps any other session's history lasts: two retire its ledger, and two more delete the history.
     static var sweepsMin: Int { 4 }
-    /// A session that has not returned by then has settled elsewhere or ended.
+    /// How many sweeps a snapshot is kept at most. A session that has not returned by then has ended or stays on
+    /// another node.
     static var sweepsMax: Int { 30 }
-    /// Smaller histories fit in one row, and are not worth a snapshot.
+    /// Histories with no more runs than this fit in one row, and are not worth a snapshot.
     static var runsMin: Int { 64 }
 
     private var snapshots: [ClientID: (deliveries: NumberRuns, sweep: Int)] = [:]

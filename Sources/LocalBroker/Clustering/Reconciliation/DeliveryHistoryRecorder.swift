@@ -7,11 +7,11 @@ import Synchronization
 ///
 /// Owned by the shard's event loop.
 final class DeliveryHistoryRecorder {
-    /// 32 MiB for all histories of a node.
+    /// The limit on the weight of all histories of a node, which corresponds to 32 MiB.
     private static let nodeWeightMax: Int = 2 << 20
     private static let streamsMax: Int = 1_024
     private static let streamsMin: Int = 16
-    /// How long the source of a migration and its replicas need to delete the session and sync that.
+    /// How long the source of a migration and its replicas need to delete the session and sync the deletion.
     private static let sourceSyncTime: TimeAmount = .seconds(2)
 
     private unowned let shard: Shard
@@ -87,7 +87,7 @@ final class DeliveryHistoryRecorder {
         }
     }
 
-    /// The cluster has become unhealthy.
+    /// Starts recording for all stored sessions, because the cluster has become unhealthy.
     func beginRecording() {
         for session in self.shard.sessions.values where session.state.storedNumber != 0 { self.update(session) }
     }

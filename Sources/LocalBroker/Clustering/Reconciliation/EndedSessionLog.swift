@@ -33,7 +33,8 @@ struct EndedSessionLog: Sendable {
     var lastReplicatedNumber: UInt64 = .max
     private var rows: Set<Row> = []
 
-    /// The oldest rows are kept, because later sessions are less likely to have existed when the member left.
+    /// Whether the log accepts no more rows. The oldest ones are kept, because later sessions are less likely to have
+    /// existed when the member left.
     var isFull: Bool { self.rows.count >= NumberRuns.runsMax }
 
     var all: NumberRuns {
@@ -58,12 +59,12 @@ struct EndedSessionLog: Sendable {
         return Row(stream: row.stream, number: row.number &+ number)
     }
 
-    /// No boot epoch has the highest bit set.
+    /// The row's stream is the boot epoch with the highest bit set, which distinguishes it from any real boot epoch.
     private static func row(_ client: ClientID, storedBy epoch: UInt64) -> Row {
         Row(stream: epoch | 1 << 63, number: client.withBytes { StableHash.hash($0) })
     }
 
-    /// Ignores other settings.
+    /// Loads a stored row. Settings of other kinds are ignored.
     mutating func load(_ setting: Stored.Setting) {
         guard setting.name.hasPrefix(Self.prefix) else { return }
         let fields: [UInt64] = setting.name.split(separator: "/").compactMap { UInt64($0) }
@@ -81,7 +82,7 @@ struct EndedSessionLog: Sendable {
         }
     }
 
-    /// The member's process has kept running, so its own sessions did not end with their copies.
+    /// Removes the rows for a member's process that has kept running. Its own sessions did not end with their copies.
     mutating func remove(storedBy epoch: UInt64) -> [JournalEntry] {
         let obsolete: Set<Row> = self.rows.filter { $0.stream == epoch | 1 << 63 }
         self.rows.subtract(obsolete)

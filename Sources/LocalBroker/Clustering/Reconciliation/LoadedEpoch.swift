@@ -2,11 +2,12 @@
 ///
 /// Storage has the time at which a client disconnected, but not the epoch of its connection.
 enum LoadedEpoch {
-    /// Identifies an epoch that was estimated from a stored time. A clock does not count this far in a millisecond.
+    /// The counter value that marks an epoch as estimated from a stored time. A clock's counter does not get this high
+    /// within a millisecond.
     private static let estimateCounter: UInt16 = .max - 1
 
-    /// If the client was connected until the process ended, it may have gone anywhere since. Any other copy that is not
-    /// provisional then counts as newer.
+    /// The epoch of a session whose client was connected until the process ended. The client may have connected to any
+    /// node since, so every other copy that is not provisional counts as newer.
     static let unknown: UInt64 = ProvisionalSession.epoch + 1
 
     static func estimate(disconnectedAt milliseconds: UInt64) -> UInt64 {

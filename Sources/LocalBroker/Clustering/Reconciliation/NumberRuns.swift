@@ -2,7 +2,7 @@ import NIOCore
 
 /// An exact set of numbers in independent streams, stored as runs of consecutive numbers.
 struct NumberRuns: Equatable, Sendable {
-    /// 512 KiB of runs.
+    /// The default limit on the number of runs, which corresponds to 512 KiB.
     static let runsMax: Int = 32_768
     /// A stream takes as much memory as this many runs.
     static let streamWeight: Int = 6
@@ -25,7 +25,7 @@ struct NumberRuns: Equatable, Sendable {
         self.runCount += Self.insert(number...number, into: &self.streams[stream, default: []])
     }
 
-    /// Faster than `formUnion` for a few runs that mostly follow the existing ones.
+    /// Adds another set. This is faster than `formUnion` for a few runs that mostly follow the existing ones.
     mutating func insert(contentsOf other: NumberRuns) {
         for (stream, runs) in other.streams {
             for run in runs { self.runCount += Self.insert(run, into: &self.streams[stream, default: []]) }

@@ -4,7 +4,7 @@ struct OriginalSessions: Sendable {
         case unknown
         /// The session has ended at its own node, which has dealt with its will.
         case ended
-        /// The process that held it is proven dead.
+        /// The process that held the session is proven dead.
         case nodeDead
     }
 
@@ -49,7 +49,8 @@ struct OriginalSessions: Sendable {
         return true
     }
 
-    /// The cluster has been healthy since the last call, so no copy of a session that ended before that is left.
+    /// Forgets the sessions that ended before the last call. The cluster must have been healthy since then, so that no
+    /// copy of them is left.
     mutating func age() {
         self.endedHere = (NumberRuns(), self.endedHere.recent)
         self.endedElsewhere = NumberRuns()

@@ -3,8 +3,8 @@ import NIOCore
 /// Merges the queue of another copy into a session one page at a time, while its client may be connected. `QueueMerge`
 /// selects the messages.
 ///
-/// The other copy's subscriptions and homes are added only when its state arrives. With the homes, a retry after an
-/// interruption would regard the missing messages as superseded.
+/// The other copy's subscriptions and `SessionHome`s are added only when its state arrives. If the homes were added
+/// earlier, a retry after an interruption would regard the missing messages as superseded.
 ///
 /// Owned by the shard's event loop.
 final class PagedMerge {

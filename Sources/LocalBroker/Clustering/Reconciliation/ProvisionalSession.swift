@@ -8,7 +8,8 @@ final class ProvisionalSession: Sendable {
     static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.
     static let epoch: UInt64 = 2
-    /// Lower still, because a `ResidualQueue` lacks the will, the QoS 2 state and the older messages of its session.
+    /// Lower than `epoch`, because a `ResidualQueue` lacks the will, the QoS 2 state and the older messages of its
+    /// session.
     static let residualQueueEpoch: UInt64 = 1
 
     private static let failoverSecondsMin: UInt32 = 60
@@ -20,7 +21,8 @@ final class ProvisionalSession: Sendable {
     let expiryPostponedSeconds: UInt32
     /// How many queued messages came from the replica, and the packet identifier of the last of them.
     let inherited: (count: UInt16, lastPacketID: UInt16)
-    /// It is the stored form of a `ResidualQueue`. Loading clears the flag, but does not change `sessionEpoch`.
+    /// The session is the stored form of a `ResidualQueue`. Loading clears this flag, but does not change
+    /// `sessionEpoch`.
     let isResidualQueue: Bool
 
     init(
@@ -135,7 +137,7 @@ final class ProvisionalSession: Sendable {
 }
 
 extension SessionState {
-    /// Whether this copy is provisional, and the other knows better which exchanges with the client are unfinished.
+    /// Whether this copy is provisional, and `other` has better knowledge of the unfinished exchanges with the client.
     func yields(to other: SessionState) -> Bool {
         guard let own = self.provisional else { return false }
         return own.sessionEpoch < (other.provisional?.sessionEpoch ?? UInt64.max)
@@ -145,7 +147,8 @@ extension SessionState {
     /// No client can resume it during that time.
     var awaitsOriginal: Bool { self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 }
 
-    /// The minimum time for which such a session outlives its expiry. `SessionReconciler.extendIfAwaited` extends it.
+    /// The minimum time for which a session that `awaitsOriginal` outlives its expiry.
+    /// `SessionReconciler.extendIfAwaited` extends it.
     fileprivate var retentionSeconds: UInt64 { self.awaitsOriginal ? 86_400 : 0 }
 
     /// How much longer than its expiry interval the session exists.

@@ -58,7 +58,7 @@ struct QueueMerge {
         case pages(mayHaveShrunk: Bool)
     }
 
-    /// How many queued messages may have been sent without storage knowing it.
+    /// How many queued messages may have been sent without a record of that in storage.
     private static let possiblySentMax: Int = 1_024
     /// How many packet identifiers may be missing among inherited messages, as after acknowledgements out of order.
     private static let gapsMax: Int = 4_096
@@ -79,8 +79,8 @@ struct QueueMerge {
     /// The packet identifiers that the newer copy's queue uses. Nil if no identifier can be carried, because the two
     /// copies may not have used separate ranges (`IdentifierRange`).
     private var taken: PacketIDSet?
-    /// The newer copy's acknowledged deliveries without identities when the merge began. Later ones may stem from this
-    /// merge.
+    /// The newer copy's acknowledged deliveries without identities when the merge began. Later ones are left out,
+    /// because they may be messages that this merge has added.
     private let unidentified: NumberRuns
     /// The selected deliveries that have identities.
     private(set) var added: NumberRuns = NumberRuns()

@@ -1,7 +1,7 @@
-/// Keeps redirected messages out of the queues of one shard that already have them. A ledger would drop such duplicates
-/// before they are sent, but until then they would displace other messages.
+/// Prevents a shard's sessions from queueing a redirected message that they already have. A ledger would drop such
+/// duplicates before they are sent, but until then they would displace other messages.
 struct QueuedIdentities {
-    /// 8 MiB. Beyond this, only the ledgers remove duplicates.
+    /// The limit on `weight`, which corresponds to 8 MiB. Beyond it, only the ledgers remove duplicates.
     private static let weightMax: Int = 512 << 10
 
     private var weight: Int = 0

@@ -16,7 +16,8 @@ struct RecentAcknowledgements: Sendable {
     /// The largest size of the ring: 768 KiB.
     static var capacity: UInt64 { 32_768 }
 
-    /// Its size is a power of two, which doubles whenever an entry would be overwritten before it expires.
+    /// The ring buffer. Its size is a power of two, and doubles whenever an entry would be overwritten before it
+    /// expires.
     private var slots: [Slot] = [Slot(id: .absent, previous: 0)]
     private var last: UInt64 = 0
     private var expiredThrough: UInt64 = 0
@@ -67,7 +68,7 @@ extension Shard {
         }
         var id: MessageID = session.state.queue.identity(of: entry)
         guard id.isPresent else { return }
-        // These deliveries are not recorded under the identity of their message.
+        // Deliveries of wills and to share groups are not recorded under the identity of their message.
         if entry.share != 0 || id.isWill {
             guard let delivery = session.state.delivery(of: entry) else { return }
             id = delivery.id
@@ -79,7 +80,8 @@ extension Shard {
     /// remembered, because the session can migrate to a node that has yet to receive the message.
     @inline(never)
     func admitDowngraded(_ message: MessageView, for session: Session) -> Bool {
-        // The client may not have received it, so it must not suppress a delivery at a higher QoS.
+        // The client may not receive a QoS 0 message, so it gets a separate identity that cannot suppress a delivery at
+        // a higher QoS.
         let id = MessageID(stream: message.id.stream | 1 << 63, sequence: message.id.sequence)
         guard !session.hasBeenSent(message.id), !session.hasBeenSent(id) else { return false }
         if self.shared.reconciliation.isRecording.load(ordering: .relaxed), session.expectsFromMerge(message) {

@@ -75,7 +75,7 @@ struct SessionLedger: Sendable {
         if self.unsubscribed.count < Self.unsubscribedMax { self.unsubscribed.insert(filter) }
     }
 
-    /// Adds the ledger of an older copy. Its unsubscriptions do not count against the newer one.
+    /// Adds the ledger of an older copy, except for its unsubscriptions, which must not affect the newer copy.
     mutating func merge(_ other: SessionLedger) {
         self.unidentified.formUnion(other.unidentified)
         for home in other.homes { self.addHome(home) }

@@ -50,7 +50,7 @@ final class SessionReconciler {
             if isEmpty, let identifiers { session.state.queue.lastPacketID = identifiers.range.base }
             return
         }
-        // Bridges and release 0.3.0 use all identifiers.
+        // Bridges and sessions from release 0.3.0 use all packet identifiers, not just one range.
         if session.isBridge ? session.state.history != nil : needsRange && identifiers == nil && turn != nil {
             session.state.ledger?.releasesFirst = true
         }
@@ -92,7 +92,8 @@ final class SessionReconciler {
         if self.shard.shared.configuration.promotion == nil { session.state.noteRunning(process: home.node) }
     }
 
-    /// Sets `mayHaveDuplicates`, which does not migrate with a session, if the queue exceeds its limits because of it.
+    /// Restores `mayHaveDuplicates`, which does not migrate with a session, if the queue exceeds its limits while
+    /// ledgers are being kept.
     func allowForDuplicates(in session: Session) {
         let limits: BrokerConfiguration = self.shard.configuration
         guard self.shared.isRecording.load(ordering: .relaxed),
@@ -159,14 +160,14 @@ final class SessionReconciler {
         scan.run { body(scan.found) }
     }
 
-    /// Whether `prefer` can exchange the queues, once that of the provisional session has been read into memory.
+    /// Whether `prefer` can exchange the queues, once the provisional session's queue has been read into memory.
     func mayReplaceQueue(of session: Session, with original: SessionState) -> Bool {
         session.phase == .arriving && session.state.yields(to: original) && original.shares.isEmpty
             && session.state.queue.byteCount <= self.shard.shared.configuration.queueMemoryBytes
     }
 
-    /// A client has connected to a provisional session, and the original has arrived from another node. The original
-    /// knows which exchanges with the client are unfinished.
+    /// Replaces the state of a provisional session with that of its original, which has arrived from another node
+    /// because the client has connected. Only the original knows which exchanges with the client are unfinished.
     func prefer(_ original: inout SessionState, over session: Session) {
         guard session.state.yields(to: original) else { return }
         for packetID in session.state.received.all { self.shard.forgetReceipt(packetID, of: session) }

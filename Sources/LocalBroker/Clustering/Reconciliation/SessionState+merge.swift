@@ -46,8 +46,8 @@ extension SessionState {
         swap(&self.history, &original.history)
     }
 
-    /// Prepares a provisional session for a merge. If the other copy descends from the same or a later state of the
-    /// original, it needs only the messages that were queued here after the replica was promoted.
+    /// Prepares this provisional session for a merge into another copy. If that copy descends from the same or a later
+    /// state of the original, it needs only the messages that were queued here after the replica was promoted.
     ///
     /// - Parameter settled: the other copy's `settledFilters`.
     /// - Returns: the subscriptions that the other copy no longer has, which the merge must not restore.

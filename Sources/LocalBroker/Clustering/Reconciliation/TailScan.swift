@@ -5,7 +5,8 @@ import NIOCore
 ///
 /// Owned by the shard's event loop.
 final class TailScan {
-    /// 4 MiB of identities. The ledger removes the duplicates that a merge misses beyond that.
+    /// The limit on the weight of `found`, which corresponds to 4 MiB. Beyond it, the ledger removes the duplicates
+    /// that the merge misses.
     static let weightMax: Int = 256 * 1_024
 
     private let shard: Shard

@@ -14,7 +14,8 @@ struct VirtualAddressState: Sendable {
 extension Broker {
     /// Reports each TCP connection to an IPv4 address, even before its login. Call it before clients are accepted.
     ///
-    /// - Parameter onChange: runs on the client's event loop, and must return at once. It gets nil at the end.
+    /// - Parameter onChange: runs on the client's event loop, and must return at once. It gets a nil endpoint when the
+    ///   connection ends.
     package func observeClients(
         at address: [UInt8],
         onChange: @escaping @Sendable (_ number: UInt64, VirtualClient.Endpoint?) -> Void
@@ -56,7 +57,7 @@ extension Broker {
 }
 
 extension Shard {
-    /// Includes connections that are waiting for the client to close its side.
+    /// The connections to the virtual address, including those that are waiting for the client to close its side.
     var virtualConnections: [Connection] { self.connections.values.filter(\.isAtVirtualAddress) }
 }
 
@@ -79,7 +80,7 @@ extension Connection {
         self.isAtVirtualAddress && self.shard.shared.virtualAddress.withLock { $0?.isHeld == false }
     }
 
-    /// A PROXY header names another client, but the TCP connection is the proxy's.
+    /// The endpoint of the TCP connection. Behind a proxy this is the proxy's, not the client's from the PROXY header.
     private var endpoint: VirtualClient.Endpoint? {
         guard let channel = self.context?.channel, let host = Self.ipv4Bytes(channel.remoteAddress),
             let port = channel.remoteAddress?.port, let localPort = channel.localAddress?.port
@@ -110,7 +111,7 @@ extension Connection {
     /// Identifies the connection within its process. A node has at most 64 shards.
     var number: UInt64 { self.id << 8 | UInt64(self.shard.index) }
 
-    /// Also accepts the IPv4-mapped form, which a listener on all addresses reports.
+    /// The bytes of an IPv4 address. The IPv4-mapped form, which a listener on all addresses reports, is accepted too.
     private static func ipv4Bytes(_ address: SocketAddress?) -> [UInt8]? {
         // The bytes are copied inside the closure.
         guard let bytes = address?.withIPBytes({ [UInt8]($0) }) else { return nil }

@@ -6,7 +6,7 @@ import Protocol
 /// ```
 /// record length u32, receiver count u32, publisher's connection u64, receivers: { slot u32, options and share u32, subscription identifier u32 }, record
 /// ```
-/// in the machine's byte order: a mailbox never leaves the process.
+/// Integers are in the machine's byte order, because the buffer never leaves the process.
 struct CrossShardBuffer {
     enum Kind: UInt8 {
         case session = 0
@@ -74,19 +74,19 @@ struct CrossShardBuffer {
         self.buffer.setInteger(self.entryReceivers, at: self.entryStart + 4, endianness: .host, as: UInt32.self)
     }
 
-    /// Adds complete messages from another outbox.
+    /// Adds complete messages from another `CrossShardBuffer`.
     mutating func append(entries: ByteBuffer) {
         self.buffer.appendOrAdopt(entries)
     }
 
-    /// Takes the collected messages; the outbox is empty afterwards.
+    /// Removes and returns the collected messages.
     mutating func take() -> ByteBuffer {
         let taken = self.buffer
         self.buffer = ByteBuffer()
         return taken
     }
 
-    /// Calls `body` for each message of an outbox, with its receivers.
+    /// Calls `body` for each message in the result of `take`, with its receivers.
     static func forEach(
         in buffer: ByteBuffer,
         _ body: (MessageView, _ receivers: UnsafeRawBufferPointer, _ publisher: UInt64) -> Void

@@ -7,11 +7,11 @@ import Protocol
 /// A publisher's next messages for the same receivers may join it. Each receiver then gets all of them at once, which
 /// is faster because a delivery mostly waits for the receiver's state to be loaded into the CPU cache.
 struct FanOut {
-    /// The publisher, which determines the order of messages and who gets backpressure.
+    /// Identifies the publisher, whose messages must stay in order and to which backpressure applies.
     struct Origin: Equatable {
-        /// The shard that posted it.
+        /// The shard that posted the message.
         var shard: Int
-        /// The publisher's connection there; 0 for a peer, a will or the broker itself.
+        /// The publisher's connection on that shard; 0 for a peer, a will or the broker itself.
         var connection: UInt64
 
         /// The value of `connection` for the embedding application's messages.
@@ -30,7 +30,7 @@ struct FanOut {
     let receivers: [CrossShardBuffer.Receiver]
     /// Lists that the receivers' `furtherIdentifiers` point into.
     let identifiers: [(identifier: UInt32, next: UInt32)]
-    /// Its part of `fanOutWork`.
+    /// This fan-out's contribution to `Delivery.fanOutWork`.
     var work: Int
     /// The node where the messages were published, and the number of the first one in the fan-out queue.
     let node: PeerSlot
@@ -66,13 +66,13 @@ struct FanOut {
 /// These messages wait in one queue, so that messages on one topic stay in order, whoever sent them. Later messages of
 /// the same publisher wait behind them. All other messages overtake them.
 extension Delivery {
-    /// How many receivers get a message at once, which costs less than turns. The lower limit applies when memory must
-    /// be allocated for each receiver: while some do not read, and at QoS 1 and 2, where messages are kept until they
-    /// are acknowledged.
+    /// The most receivers that get a message at once, which costs less than delivering in turns. The lower limit
+    /// applies when memory must be allocated for each receiver: while some do not read, and at QoS 1 and 2, where
+    /// messages are kept until they are acknowledged.
     static let receiversAtOnceMax = 2048
     static let receiversAtOnceMin = 128
 
-    /// The limit for QoS 0 at present.
+    /// The most receivers that currently get a QoS 0 message at once.
     var receiversAtOnceNow: Int {
         self.shard.now.seconds > self.lastStuckSecond + 1 ? Self.receiversAtOnceMax : Self.receiversAtOnceMin
     }
@@ -208,7 +208,7 @@ extension Delivery {
     func stall(_ origin: FanOut.Origin, _ reason: StallReason) {
         guard origin.connection != 0 else { return }
         if origin.shard == self.shard.index { return self.stall(origin.connection, reason) }
-        // That shard cannot see when the queue here gets shorter.
+        // The publisher's shard cannot see when this shard's queue gets shorter, so it cannot end a `.turn` stall.
         let reason = reason == .turn ? .slowConsumer : reason
         self.shared.mailboxes[origin.shard].post(.command { $0.delivery.stall(origin.connection, reason) })
     }

@@ -66,7 +66,7 @@ extension Delivery {
             PublishHeader.append(subscriptionIdentifier: identifier, to: &properties)
             next = following
         }
-        // The record is this receiver's own, so it is not stored for others.
+        // The record has this receiver's identifiers, so other sessions must not share its stored copy.
         self.storedMessage = 0
         defer { self.storedMessage = 0 }
         properties.writeBytes(message.properties)

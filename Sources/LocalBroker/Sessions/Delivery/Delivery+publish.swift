@@ -113,7 +113,7 @@ extension Delivery {
         }
     }
 
-    /// One filter matched, so no subscriber occurs twice.
+    /// Delivers a message that only one filter has matched, so that no subscriber occurs twice.
     private func deliverRun(_ message: MessageView, _ context: inout PublishContext) {
         let routes = self.matches[0]
         let isShared = routes.count > 2
@@ -214,7 +214,8 @@ extension Delivery {
         let bit: UInt64 = 1 << UInt64(shard)
         if receiver.isAwaited, receiver.kind == .session {
             context.awaits.storage = true
-            // Any other message must be stored in one step with a receipt, a link position or a deletion.
+            // Only a client's QoS 1 message may be deferred. Any other must be stored atomically with a receipt, a link
+            // position or a deletion.
             if message.qos == .atLeastOnce, context.isFromClient {
                 self.shard.journal.confirmingShards |= bit
             } else {
@@ -235,17 +236,18 @@ extension Delivery {
         }
     }
 
-    /// - Returns: false if the message must go through the link shard's outbox instead.
+    /// - Returns: false if the message must go through the link shard's `CrossShardBuffer` instead.
     private func encode(_ message: MessageView, for peer: CrossShardBuffer.Receiver) -> Bool {
         // Another filter of the peer may ask for a higher QoS.
         let qos: QoS = self.matches.runCount == 1 ? self.qos(of: message, for: peer) : message.qos
         guard self.peerEncoder.add(message, qos: qos, for: peer, serial: self.publishSerial) else { return false }
-        // The records are posted with this outbox, even if it is empty.
+        // The records are posted with the link shard's buffer, so it must be posted even if it is empty.
         self.withCrossShardBuffer(Shard.linkShard) { _ in }
         return true
     }
 
-    /// At QoS 0, a message would overtake its predecessors while they wait in the outbox.
+    /// The QoS at which a message goes to a peer. It is not lowered to 0 while the outbox delays messages, because it
+    /// would then overtake its predecessors.
     @inline(__always)
     private func qos(of message: MessageView, for peer: CrossShardBuffer.Receiver) -> QoS {
         guard peer.qos == .atMostOnce, message.qos != .atMostOnce, message.groups.isEmpty else { return peer.qos }
@@ -271,7 +273,7 @@ extension Delivery {
         }
     }
 
-    /// Adds the message to the outboxes that have receivers for it.
+    /// Adds the message to each `CrossShardBuffer` that has receivers for it.
     func finish(_ message: MessageView, _ context: inout PublishContext) {
         while context.touchedShards != 0 {
             self.withCrossShardBuffer(context.touchedShards.trailingZeroBitCount) { $0.finish(message) }
@@ -353,14 +355,14 @@ extension Delivery {
         case .peer:
             guard !self.redispatches(message, for: receiver) else { return }
             guard let outlet = self.outlets[Int(receiver.slot)] else { return }
-            // Linked peers have already received it from `forwardToAllPeers`. An absent peer will get the value when
-            // the retained stores are synchronized, but its persistent sessions would miss the message.
+            // Linked peers have already received a retained message from `forwardToAllPeers`. An absent peer will get
+            // the value when the retained stores are synchronized, but its persistent sessions would miss the message.
             if message.retain, message.groups.count == 0, outlet.takesAllRetained { return }
             // Several filters of a peer may match. It gets one copy and matches again itself. The first filter may ask
             // for a lower QoS than the others, so the message keeps its own.
             self.append(message, qos: isOnly ? self.qos(of: message, for: receiver) : message.qos, to: outlet)
         case .allPeers:
-            // Absent peers get it later, when the retained stores are synchronized.
+            // Absent peers get the value later, when the retained stores are synchronized.
             for case let outlet? in self.outlets where outlet.takesAllRetained {
                 self.append(message, qos: message.qos, to: outlet)
             }
@@ -371,7 +373,8 @@ extension Delivery {
     private func append(_ message: MessageView, qos: QoS, to outlet: PeerOutlet) {
         if outlet.lastPublish == self.publishSerial || (outlet.isAbsent && qos == .atMostOnce) { return }
         outlet.lastPublish = self.publishSerial
-        // Redirected messages come from the outbox, and could otherwise circle between those of two linked peers.
+        // A redirected message comes from the outbox, so it is not diverted for a linked peer. It could otherwise
+        // circulate between the outboxes of two peers.
         if outlet.isDiverted, qos != .atMostOnce, outlet.isAbsent || !message.isRedirected {
             var record = ByteBuffer()
             MessageRecord.appendWithLength(message, qos: qos, to: &record)

@@ -226,7 +226,8 @@ extension Delivery {
             if session.state.storedNumber != 0 {
                 self.shard.storeLastDelivery(message, of: session)
             } else if session.phase == .arriving, session.cutover == nil, self.shared.storage != nil {
-                // The source keeps such a session until it is stored here.
+                // A session that is migrating (`cutover`) is exempt, because its source keeps it until it is stored
+                // here.
                 self.shard.journal.arriving.insert(session.slot)
             }
         }

@@ -92,7 +92,7 @@ extension Delivery {
         self.receivers.append(receiver)
     }
 
-    /// A message for a share group is never joined with the member's other subscriptions.
+    /// Delivers a message to the chosen member of a share group, separately from the member's other subscriptions.
     func deliverToMember(
         _ message: MessageView,
         by route: Route,

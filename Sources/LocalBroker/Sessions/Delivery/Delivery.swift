@@ -13,7 +13,7 @@ import Synchronization
 /// publish: assign an identity, retain, match the topic
 ///   share group                choose one member, which is a session or a peer
 ///   session on this shard      deliver
-///   session on another shard   Outbox, posted at the end of the tick --> deliverPosted --> deliver
+///   session on another shard   CrossShardBuffer, posted at the end of the tick --> deliverPosted --> deliver
 ///   peer                       PeerOutlet on the link shard --> link --> the peer matches for its own clients
 ///
 /// deliver: check permissions and duplicates
@@ -47,7 +47,7 @@ import Synchronization
 final class Delivery {
     let shard: Shard
     let shared: BrokerShared
-    /// The same as `shared.pressure`, which would be retained and released for every message.
+    /// A copy of `shared.pressure`. Reading that property would retain and release the table for every message.
     let pressure: PressureTable
     let reader: RoutingReader
     let sessions: SessionTable
@@ -90,7 +90,8 @@ final class Delivery {
     /// The last second in which a message had to be buffered for a client that does not keep up.
     var lastStuckSecond = Int.min
     @exclusivity(unchecked) private var crossShardBuffers: [CrossShardBuffer]
-    /// Exempt from the exclusivity check like the outboxes: only the record encoder runs while it is being changed.
+    /// Exempt from the exclusivity check like `crossShardBuffers`: only the record encoder runs while it is being
+    /// changed.
     @exclusivity(unchecked) var peerEncoder: PeerEncoder = PeerEncoder()
     @exclusivity(unchecked) private(set) var touchedBuffers: UInt64 = 0
 

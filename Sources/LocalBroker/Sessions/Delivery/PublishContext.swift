@@ -9,7 +9,7 @@ struct PublishContext {
         case everyone
         /// Clients of this node. The message came from a peer and must not cross another link.
         case clients
-        /// Clients of this node. For `$SYS` topics, which the retained store has already.
+        /// Clients of this node. This scope is for `$SYS` topics, whose values are already in the retained store.
         case status
     }
 
@@ -20,7 +20,8 @@ struct PublishContext {
     var connection: UInt64 = 0
     /// The node where the message was published.
     var node: PeerSlot = MigrationCutover.ownOrigin
-    /// That node was unreachable during a migration, so some sessions refuse its messages for now (`LaggingPeers`).
+    /// The publisher's node was unreachable during a migration, so some sessions refuse its messages for now
+    /// (`LaggingPeers`).
     var isFromLaggingPeer: Bool = false
     /// The message's number in the fan-out queue; 0 if it did not wait there.
     var fanOut: UInt64 = 0
@@ -29,7 +30,8 @@ struct PublishContext {
     /// The hash of the publisher's client ID, if share groups choose their members by it.
     var clientKey: UInt32?
 
-    /// The shards whose outboxes have receivers of the message, but not yet the message itself; one bit for each.
+    /// The shards whose `CrossShardBuffer` has receivers of the message, but not yet the message itself; one bit for
+    /// each.
     var touchedShards: UInt64 = 0
     /// What the acknowledgement must wait for.
     var awaits = AckRequirements()

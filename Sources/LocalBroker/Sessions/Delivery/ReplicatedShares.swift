@@ -5,7 +5,7 @@ import Protocol
 struct ReplicatedShares {
     /// The groups that have members in the replica.
     private var groups: Set<FilterKey> = []
-    /// The number of the last message that each of those members has in the replica.
+    /// For each member of the `groups`, the number of its last message in the replica.
     private var lastMessages: [ClientID: UInt64] = [:]
     /// QoS 2 messages for other groups, each preceded by its length; nil once they are released. They were meant for
     /// members without persistent sessions. They wait until the other nodes' routes show where there are members, and
@@ -19,7 +19,7 @@ struct ReplicatedShares {
         self.lastMessages[clientID] = state.queue.lastMessage
     }
 
-    /// 0 if the client is not a member of any group in the replica.
+    /// The number of the client's last message in the replica; 0 if it is not a member of any group there.
     func lastMessage(of clientID: ClientID) -> UInt64 { self.lastMessages[clientID] ?? 0 }
 
     /// Keeps a message for a group that has no member here, until `release`. [MQTT-4.8.2-5]

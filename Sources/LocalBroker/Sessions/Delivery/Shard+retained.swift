@@ -24,7 +24,8 @@ extension Shard {
             : self.store(message, in: self.shared.retained, origin: isOwn ? .client : .peer, writer: writer)
         switch outcome {
         case .stored:
-            // Some subscribers get such a message only through another node, and none at QoS 0.
+            // Some subscribers get a retransmission or a lagging peer's message only through another node, and none
+            // gets it at QoS 0.
             if isFromPeer, message.isRetransmitted || isFromLaggingPeer { self.retainedCatchUp.onRepaired(message) }
             return true
         case .superseded:

@@ -2,7 +2,7 @@
 ///
 /// A publisher's retransmission is a duplicate only for subscriptions that existed when the first copy arrived.
 struct SubscriptionStarts: Sendable {
-    /// Applies to all filters that are not in `later`; `.max` until the session arrives or subscribes.
+    /// The start of all subscriptions that are not in `later`; `.max` until the session arrives or subscribes.
     private var first: UInt64 = .max
     private var later: [FilterKey: UInt64] = [:]
 
@@ -12,7 +12,8 @@ struct SubscriptionStarts: Sendable {
         self.later = [:]
     }
 
-    /// Call this before the new route can match a message.
+    /// Records that a subscription starts after the first `count` messages. Call it before the new route can match a
+    /// message.
     @inline(__always)
     mutating func add(_ filter: [UInt8], after count: UInt64) {
         if self.first == .max {
@@ -32,6 +33,8 @@ struct SubscriptionStarts: Sendable {
         if !self.later.isEmpty { self.later[FilterKey(filter)] = nil }
     }
 
+    /// Whether one of the matching subscriptions existed when the message with this number arrived.
+    ///
     /// - Parameter matching: the session's filters that match the message.
     func precede(message number: UInt64, matching: some Sequence<FilterKey>) -> Bool {
         number > self.first && (self.later.isEmpty || matching.contains { number > self.later[$0] ?? 0 })

@@ -1,7 +1,8 @@
 /// Remembers the latest QoS 2 messages from peers. If a publisher's node fails, the publisher may retransmit a message
 /// that has already arrived here.
 struct TakenMessages: Sendable {
-    /// A publisher is acknowledged within seconds. This covers that time, unless its node has more messages in flight.
+    /// How many messages are remembered. This covers the few seconds until a publisher is acknowledged, unless its node
+    /// has more messages than this in flight.
     static let countMax = 65_536
 
     private struct Key: Hashable {
@@ -15,7 +16,7 @@ struct TakenMessages: Sendable {
         var batch: UInt64
     }
 
-    /// A ring buffer once it is full.
+    /// The remembered messages. Once it has `countMax` entries, the array is used as a ring buffer.
     private var entries: [Entry] = []
     /// How many messages have arrived in total. Each message's number is the count after its arrival.
     private(set) var count: UInt64 = 0
