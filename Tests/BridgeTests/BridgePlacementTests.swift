@@ -51,7 +51,7 @@ struct PlacementDriver {
         return self.placement.onPoll(own: self.own, peers: peers, now: self.now)
     }
 
-    /// Expects the first action after this many polls without one; with nil, expects none.
+    /// Expects `seconds` polls without an action, followed by a poll that returns `action`.
     mutating func expect(
         _ action: BridgePlacement.Action?,
         after seconds: Int,
@@ -132,7 +132,8 @@ struct BridgePlacementTests {
         #expect(node.placement.reachesRemote)
         node.expect(.takeOver(from: "a"), after: 4, ["a": .failing(30)])
 
-        // The takeover has not helped, so the next one needs twice as long, until some node connects.
+        // The takeover has not helped, so the next one requires a failure that lasts twice as long, until some node
+        // connects.
         node.expect(nil, after: 20, ["a": .failing(59)])
         node.poll(["a": .active])
         node.expect(.probe, after: 0, ["a": .failing(30)])

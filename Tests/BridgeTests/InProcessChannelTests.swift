@@ -40,7 +40,7 @@ struct InProcessChannelTests {
         func handlerRemoved(context: ChannelHandlerContext) { self.onRead = { _ in } }
     }
 
-    /// Also checks that closing one end releases both.
+    /// Runs `body` with a pair of connected channels, and checks that closing one end releases both.
     private func withPair(activates: Bool = true, _ body: (End, End, EmbeddedEventLoop) throws -> Void) throws {
         let loop = EmbeddedEventLoop()
         weak var first: InProcessChannel?

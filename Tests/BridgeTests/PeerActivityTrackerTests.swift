@@ -27,7 +27,7 @@ struct PeerActivityTrackerTests {
         node.history.onStart()
         #expect(!node.history.activity.isTakeover)
 
-        // The proof does not apply to the member's next process.
+        // The proof that the member's process had ended does not apply to its next process.
         node.poll(["a": .standby])
         node.poll([:])
         #expect(node.history.activity.isPeerUnreachable)

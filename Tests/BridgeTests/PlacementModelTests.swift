@@ -154,7 +154,7 @@ struct PlacementModelTests {
         model.run(seconds: 120)
         #expect(model.running.map { model.nodes[$0].own.isConnected } == [true])
 
-        // Returning nodes do not take it back.
+        // Nodes that return do not take the bridge back.
         let (running, starts) = (model.running, model.starts)
         for index in model.nodes.indices { model.revive(index) }
         model.run(seconds: 45)

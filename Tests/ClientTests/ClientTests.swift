@@ -326,7 +326,7 @@ struct ClientTests {
                     }
                 }
             }
-            // This client stands for the next process.
+            // This client simulates the application's next process.
             try await MQTTClient.withClient(configuration) { client in
                 try await client.subscribe(to: orders) { messages in
                     var iterator = messages.makeAsyncIterator()

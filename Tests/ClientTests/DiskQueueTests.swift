@@ -35,7 +35,7 @@ struct DiskQueueTests {
                 }
                 var iterator = messages.makeAsyncIterator()
                 for number in 0...200 { #expect(await iterator.next()?.text == "\(number)") }
-                // Nothing is left for a further process.
+                // The disk queue is now empty, so a later process has nothing to send.
                 try await MQTTClient.withClient(configuration) { client in
                     try await client.waitForConnection()
                     #expect(client.statistics.messagesWaiting == 0)

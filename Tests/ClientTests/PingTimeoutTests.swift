@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Waiting for PINGRESP")
 struct PingTimeoutTests {
-    /// The second in which a timeout of 10 s expires, with 100,000 bytes ahead of PINGREQ.
+    /// Returns the second in which a timeout of 10 s expires, if `ahead` bytes precede PINGREQ.
     private func expiry(ahead: Int = 100_000, delivered: (_ second: Int) -> Int) -> Int? {
         let start = NIODeadline.uptimeNanoseconds(0)
         var timeout = PingTimeout(.seconds(10), acknowledgedBytes: 500, undeliveredBytes: ahead, now: start)

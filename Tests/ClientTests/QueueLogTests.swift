@@ -35,7 +35,7 @@ struct QueueLogTests {
         var client = ClientSession(filtersPerPacket: 100)
         var queue = ClientQueue()
         var server: ServerModel
-        /// The messages that readers have finished, as far as that is recorded on disk.
+        /// The messages that readers have finished and whose completion is recorded on disk.
         var read: [String] = []
         private var finished: [String] = []
 

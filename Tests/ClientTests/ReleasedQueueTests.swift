@@ -12,15 +12,15 @@ import Testing
 struct ReleasedQueueTests {
     static let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Released").path
 
-    /// In seconds: 126 years, so that the samples do not expire.
+    /// A message expiry interval of 126 years, in seconds, so that the samples do not expire.
     private static let lifetime: UInt32 = 4_000_000_000
 
-    /// Sent with the packet identifiers 2 and 3, and never acknowledged.
+    /// The messages that were sent with the packet identifiers 2 and 3, and never acknowledged.
     private static let inFlight = [
         Message("flight/1", "one", qos: .atLeastOnce), Message("flight/2", "two", qos: .exactlyOnce),
     ]
 
-    /// Enqueued by a second process, which never connected.
+    /// The messages that were enqueued by a second process, which never connected.
     private static var queued: [Message] {
         var request = Message("queue/request", "{}", qos: .exactlyOnce, retain: true)
         request.properties.payloadFormatIndicator = 1

@@ -8,7 +8,7 @@ import Testing
 struct SessionTests {
     /// Records the delivery outcomes of the messages.
     private final class Outcomes: DeliveryReceipt {
-        // Used by one thread only.
+        // These counters are used by only one thread.
         nonisolated(unsafe) var delivered = 0
         nonisolated(unsafe) var others: [DeliveryOutcome] = []
 

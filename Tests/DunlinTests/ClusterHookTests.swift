@@ -13,7 +13,7 @@ struct ClusterHookTests {
 
     private struct NoDecision: Error {}
 
-    /// What the hook does with the message that has this number.
+    /// The hook's behavior for a message, chosen by the message's number.
     private enum Outcome {
         case accepted, refused, throwing, hanging
 

@@ -58,7 +58,7 @@ struct EmbeddedBridgeTests {
             try await reader.expectMessage("site7/temp", "21.5")
 
             try await device.subscribe("commands/#")
-            // Retained, because the bridge may not have subscribed at the remote yet.
+            // The message is retained, because the bridge may not have subscribed at the remote broker yet.
             try await reader.publish("commands/valve", "open", retain: true)
             try await device.expectMessage("commands/valve", "open")
             try await eventually("both messages are counted") {

@@ -57,7 +57,7 @@ struct LogStreamTests {
         let log = LogStream(ends[1])
         let line = String(repeating: "x", count: 1023) + "\n"
         let fitting = LogStream.waitingMax / line.utf8.count
-        // A pipe holds 64 KiB; the writes below would block for ever if this thread did them.
+        // A pipe holds 64 KiB, so these writes would block forever if the log performed them on this thread.
         for _ in 0..<(fitting + 500) { log.write(line) }
         let text = Self.contents(of: ends[0], until: line)
         #expect(!text.contains("dropped"))

@@ -8,7 +8,7 @@ struct MosquittoBridgeTranslationTests {
     private static let start = "connection hq\naddress hq\n"
     private static let minimal = Self.start + "topic a/#\n"
 
-    /// Also checks that a node accepts the result.
+    /// Translates a mosquitto configuration, and checks that a node accepts the result.
     private func translate(_ text: String, included: String = "") throws -> MosquittoTranslation {
         let files = MosquittoFiles(text: { path, _ in path == "main" ? text : included }, names: { _ in ["a.conf"] })
         let translation = try MosquittoTranslation("main", files, hostName: "gw")

@@ -185,7 +185,8 @@ struct MosquittoDatabaseTests {
         #expect(actual == expected)
     }
 
-    /// mosquitto 1.6.15 and 2.0.11 write the previous user name with a byte-swapped length, and so part of their heap.
+    /// mosquitto 1.6.15 and 2.0.11 write the previous user name with a byte-swapped length, so the record also contains
+    /// part of their heap.
     @Test("a stale user name in a mosquitto.db client record is not imported")
     func ignoresStaleUserName() throws {
         let original: [UInt8] = try self.sample("1.6.15")
@@ -221,7 +222,7 @@ struct MosquittoDatabaseTests {
         #expect(accepted == chunkEnds)
     }
 
-    /// Otherwise the node would refuse a batch after it has imported the earlier ones.
+    /// An invalid import would make the node refuse a batch after it has already imported the earlier ones.
     @Test(
         "a randomly mutated mosquitto.db is either refused or yields a valid import",
         arguments: sampleVersions + ["old/1.5.8"]

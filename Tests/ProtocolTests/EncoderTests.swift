@@ -90,7 +90,8 @@ struct EncoderTests {
 
     @Test("a PUBLISH above the maximum packet size is not written")
     func tooLarge() {
-        // Claims the length without touching the memory: the size is checked before the copy.
+        // The payload claims a length that its memory does not have. This is safe because the size is checked before
+        // any copy.
         let header = PublishHeader(version: .v311, qos: .atMostOnce)
         var buffer = ByteBuffer()
         [0x61 as UInt8].withUnsafeBytes { topic in

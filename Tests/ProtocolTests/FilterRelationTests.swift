@@ -56,8 +56,8 @@ struct FilterRelationTests {
     @Test("coverage, overlap and intersection of two topic filters agree with a brute-force check of every topic")
     func bruteForce() {
         let filters = Self.texts(["a", "", "$a", "+", "#"], count: 3).filter { TopicFilter.isValid($0) }
-        // One level more than the filters have, and a level that no filter names.
-        // The empty topic, which nobody can publish to, counts only for coverage: `/#` has it as its parent.
+        // The topics have up to one level more than the filters, and include a level that no filter names. The empty
+        // topic cannot be published to, and counts only for coverage, because it is the parent of `/#`.
         let topics = Self.texts(["a", "", "$a", "x"], count: 4) + [""]
         let matches = filters.map { filter in topics.map { TopicFilter.matches(filter: filter, topic: $0) } }
         let bytes = filters.map { Array($0.utf8) }

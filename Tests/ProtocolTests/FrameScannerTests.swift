@@ -71,7 +71,8 @@ struct FrameScannerTests {
         let input = start + [UInt8](repeating: 0x61, count: 129 - start.count)
         for version in [ProtocolVersion.v311, .v5] {
             if let packet = outcome({ () throws(ProtocolError) in try decode(input, version) }).value {
-                // Only a PUBLISH of MQTT 3 has no property length: the bytes are its payload.
+                // Only an MQTT 3 PUBLISH can be valid, because it has no property length and reads these bytes as
+                // payload.
                 #expect(version == .v311 && packet?.type == .publish)
             }
         }

@@ -117,7 +117,7 @@ struct PropertyRuleTests {
     func allowed(_ place: Place) {
         for sample in Self.samples {
             var content = bytes(sample.hex)
-            // These two also need an authentication method.
+            // Properties in AUTH, and authentication data in CONNECT, also require an authentication method.
             if place.name == "AUTH" && sample.identifier != 0x15 { content += bytes("15 0001 61") }
             if place.name == "CONNECT" && sample.identifier == 0x16 { content += bytes("15 0001 61") }
             let error = Self.error(place, content)

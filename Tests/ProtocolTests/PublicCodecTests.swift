@@ -32,7 +32,7 @@ struct PublicCodecTests {
         try Packet.decode(from: &buffer, version: version, sender: sender, maximumPacketSize: limit)
     }
 
-    /// Also checks that the failure leaves the buffer unchanged.
+    /// Returns the error from decoding `input`, and checks that the failure leaves the buffer unchanged.
     private static func decodingError(_ input: [UInt8], limit: Int = 1024) -> ProtocolError? {
         var buffer = ByteBuffer(bytes: input)
         let error = #expect(throws: ProtocolError.self) { try Self.decode(&buffer, limit: limit) }
@@ -40,7 +40,7 @@ struct PublicCodecTests {
         return error
     }
 
-    /// Also checks that the failure leaves the buffer unchanged.
+    /// Returns the error from encoding `packet`, and checks that the failure leaves the buffer unchanged.
     private static func encodingError(_ packet: Packet, limit: Int = .max) -> ProtocolError? {
         var buffer = ByteBuffer(bytes: [1, 2, 3])
         let error = #expect(throws: ProtocolError.self) {
@@ -152,7 +152,7 @@ struct PublicCodecTests {
 
     @Test("a payload above MQTT's own limit is rejected before it is copied")
     func largerThanMQTTAllows() {
-        // The pages are never touched.
+        // The buffer's pages are never touched, so it uses almost no physical memory.
         var payload = ByteBufferAllocator().buffer(capacity: 1 << 28)
         payload.moveWriterIndex(to: 1 << 28)
         #expect(Self.encodingError(.publish(Publish(topic: "a", payload: payload)))?.reason == .packetTooLarge)

@@ -67,7 +67,8 @@ struct RuleTests {
         Mistake(.v5, "10 0B 0004 4D 51 54 54 05 02 0000 00", .malformedPacket, "MQTT-4.13.1-1"),
         Mistake(.v5, "10 0E 0004 4D 51 54 54 05 02 0000 00 0000 00", .malformedPacket, "MQTT-4.13.1-1"),
         Mistake(.v311, "10 0D 0004 4D 51 54 54 04 82 0000 0001 63", .malformedPacket, "MQTT-4.13.1-1"),
-        // Properties: out of range, twice, of another packet, data without a method.
+        // Properties that are out of range, repeated or meant for another packet, and authentication data without a
+        // method.
         Mistake(.v5, "10 10 0004 4D 51 54 54 05 02 0000 03 21 0000 0000", .protocolError, "MQTT 3.1.2.11.3"),
         Mistake(.v5, "10 12 0004 4D 51 54 54 05 02 0000 05 27 00000000 0000", .protocolError, "MQTT 3.1.2.11.4"),
         Mistake(.v5, "10 0F 0004 4D 51 54 54 05 02 0000 02 17 02 0000", .protocolError, "MQTT 2.2.2.2"),

@@ -7,7 +7,7 @@ import Protocol
 import TestSupport
 import Testing
 
-/// Runners between two real brokers.
+/// Tests bridge runners that connect two real brokers.
 struct BridgeRunnerTests {
     private final class Site {
         static let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }

@@ -3,7 +3,7 @@ import Protocol
 import Testing
 
 struct LocalSessionTests {
-    /// The local broker's subscription table, across connections.
+    /// Models the local broker's subscription table, which persists across connections.
     private final class Table {
         var configuration = BridgeConfiguration(name: "hq", to: ["mqtt://a"], clientID: "g", outgoing: ["a/#"])
         var held: [String: Subscription] = [:]
@@ -32,7 +32,7 @@ struct LocalSessionTests {
             #expect(session.isSettled)
         }
 
-        /// Returns the filters whose retained messages are resent.
+        /// Simulates a connection, and returns the filters whose retained messages are resent.
         @discardableResult
         func connect(lost: Bool, isNewRunner: Bool = false) throws -> [String] {
             var session = try self.open()

@@ -13,7 +13,8 @@ struct RecoveryIncomingTests {
     private static let count: UInt64 = 60
     private let seeds: Range<UInt64> = 0..<TestEnvironment.scaled(100, full: 1_000)
 
-    /// A remote with seven identifiers and a window of three sends to a random copy on each connection.
+    /// Returns the messages delivered when a remote broker sends to a random replica on each connection. The remote
+    /// broker has seven packet identifiers and a window of three.
     private func delivered(seed: UInt64, replicas count: Int, recovers: Bool = true, areEqual: Bool = false) -> [UInt64]
     {
         var generator = SplitMix64(seed: seed)

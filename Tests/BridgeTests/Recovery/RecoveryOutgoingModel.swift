@@ -3,7 +3,8 @@ import TestSupport
 
 @testable import DunlinBridgeCore
 
-/// Copies of a local session that publish at QoS 2 to one remote session, over connections that can end at any packet.
+/// Models replicas of a local session that publish at QoS 2 to one remote session, over connections that can end at any
+/// packet.
 struct RecoveryOutgoingModel {
     enum Remote: CaseIterable {
         /// Delivers at PUBLISH, and ignores a PUBLISH with an unreleased identifier.
@@ -27,7 +28,7 @@ struct RecoveryOutgoingModel {
         var isContested = false
         var recovery = SessionRecovery(sendsExactlyOnce: true, packetIDMax: RecoveryOutgoingModel.packetIDMax)
 
-        /// The stored state in a new process.
+        /// Returns the replica as a new process would load it from storage.
         func loaded(peers: PeerActivity) -> Replica {
             Replica(queue: self.queue, lastPacketID: self.lastPacketID, peers: peers, isContested: self.isContested)
         }

@@ -123,7 +123,7 @@ struct RecoveryOutgoingTests {
         var replicas = [original, self.promote(original, in: &model, isUnreachable: true)]
         let isolated = PeerActivity(hasPeers: true, isPeerUnreachable: true)
         replicas[0].peers = isolated
-        // The original may use whole cycles of identifiers before the replica's first sweep.
+        // The original session may cycle through all packet identifiers before the promoted replica's first sweep.
         for _ in 0..<model.random(below: 6) { self.run(&replicas[0], in: &model) }
         for _ in 0..<model.random(below: 12) {
             let side = model.random(below: 2)

@@ -11,7 +11,7 @@ struct TopicMapTests {
         return qos.map { (String(decoding: result, as: UTF8.self), $0) }
     }
 
-    /// All combinations of up to `depth` of these levels.
+    /// Returns every path of up to `depth` levels that can be formed from `levels`.
     private func paths(_ levels: [String], depth: Int) -> [String] {
         guard depth > 1 else { return levels }
         return levels + self.paths(levels, depth: depth - 1).flatMap { path in levels.map { "\(path)/\($0)" } }

@@ -8,7 +8,7 @@ final class QueueModel: SpliceSuite {
         case accept
         case refuse(ReasonCode)
         case close
-        /// As mosquitto 2.0.11 does with `max_queued_messages 0`.
+        /// Refuses the message and closes the connection, as mosquitto 2.0.11 does with `max_queued_messages 0`.
         case refuseAndClose
         case ignore
     }
@@ -53,7 +53,7 @@ final class QueueModel: SpliceSuite {
             if let index = self.queue.firstIndex(of: ack.packetID) { self.queue.remove(at: index) }
             self.sent -= 1
         }
-        // The local broker also counts finished messages behind an unfinished one.
+        // The local broker also limits how far it sends beyond the oldest unfinished message, counting finished ones.
         while self.rig.ending == nil, self.sent < min(self.queue.count, self.rig.splice.localWindow),
             Int(self.queue[self.sent] - self.queue[0]) < max(1_024, 2 * self.rig.splice.localWindow)
         {

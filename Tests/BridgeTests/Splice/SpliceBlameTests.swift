@@ -68,7 +68,7 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 16_385)])
     }
 
-    /// Responds to a ping first, if there is one.
+    /// Returns whether the remote broker receives a message. A pending ping is answered first.
     private func receivesMessage(_ rig: SpliceRig) -> Bool {
         let packets = rig.toRemote()
         guard packets == [.pingReq] else { return !packets.isEmpty }

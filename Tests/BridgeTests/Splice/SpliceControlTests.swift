@@ -169,7 +169,7 @@ import Testing
         rig.fromRemote(self.ack(.pubAck, 32_768))
         rig.setHealth("short")
         #expect(rig.toRemote() == [])
-        // The will may have replaced it.
+        // After a reconnection the health message is sent again, because the will may have replaced it.
         rig.reconnect()
         rig.setHealth("short")
         #expect(rig.toRemote() == [self.state("short", 32_768)])

@@ -32,7 +32,8 @@ import Testing
                 rest = rest.dropFirst(length)
             }
             split.fromRemote(reads: reads)
-            // The shell resends refused messages after each read, so they can pass acknowledgements of later reads.
+            // `SpliceShell` resends refused messages after each read, so they can overtake acknowledgements that later
+            // reads cause.
             let interleaved = try self.busyRig(version)
             for read in reads { interleaved.fromRemote(bytes: read) }
             #expect(whole.ending == split.ending && whole.ending == interleaved.ending, "seed \(seed)")
@@ -61,7 +62,7 @@ import Testing
         }
     }
 
-    /// The PUBLISH packets and the other packets, each in their order.
+    /// Separates the PUBLISH packets from the other packets, and preserves the order within each group.
     private func byKind(_ packets: [Packet]) -> [Bool: [Packet]] {
         Dictionary(grouping: packets) { if case .publish = $0 { true } else { false } }
     }

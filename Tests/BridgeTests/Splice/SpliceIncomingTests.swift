@@ -115,7 +115,7 @@ import Testing
         #expect(rig.rejected == 1)
     }
 
-    /// Both wildcards, a topic alias, and a second CONNACK.
+    /// The inputs are a topic with `#`, a topic with `+`, a topic alias, and a second CONNACK.
     @Test(
         "a protocol error by the remote broker ends the connection",
         arguments: [

@@ -145,7 +145,7 @@ final class SpliceRig {
         self.notices = []
     }
 
-    /// Does what the shell does with the notices.
+    /// Handles the splice's notices as `SpliceShell` does.
     private func handleNotices() {
         for notice in self.splice.takeNotices() {
             switch notice {

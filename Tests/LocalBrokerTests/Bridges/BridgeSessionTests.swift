@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Bridge sessions")
 struct BridgeSessionTests {
-    /// The limits for clients are tiny, and most of a stored queue is in the tail.
+    /// Returns a configuration with tiny limits for clients, in which most of a stored queue is in the tail.
     private func configuration(
         _ policy: BridgeSessionPolicy? = BridgeSessionPolicy(queueBytes: 1 << 20),
         storage: MemoryStorage? = nil
@@ -32,7 +32,7 @@ struct BridgeSessionTests {
         return bridge
     }
 
-    /// A message with two digits has a record of 15 bytes.
+    /// Publishes each number as a message. A number with two digits produces a record of 15 bytes.
     private func publish(_ numbers: Range<Int>, _ qos: QoS = .atLeastOnce, _ test: TestBroker) async throws {
         let publisher = try await test.connect("p\(numbers.lowerBound)")
         for number in numbers { try await publisher.publish("t", "\(number)", qos) }

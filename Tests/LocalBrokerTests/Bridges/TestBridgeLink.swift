@@ -32,7 +32,7 @@ struct TestBridgeLink: Sendable {
         try await self.link.eventLoop.submit { body(self.link.value) }.get()
     }
 
-    /// The next message, which stays unacknowledged.
+    /// Returns the next message without acknowledging it.
     func next() async throws -> Publish {
         guard let packet = try await self.client.next() else { throw TestClient.Failure.closed }
         guard case .publish(let message) = packet else { throw TestClient.Failure.unexpected(packet) }

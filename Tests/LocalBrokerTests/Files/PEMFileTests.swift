@@ -65,7 +65,8 @@ struct PEMFileTests {
         ).chain.map(PeerCertificate.commonName)
     }
 
-    /// What `openssl ecparam -genkey` and `openssl ec` write: the curve, and the key in its own form (RFC 5915).
+    /// Returns the curve and the private key in the RFC 5915 format, as `openssl ecparam -genkey` and `openssl ec`
+    /// write them.
     private static func openSSLForm(_ signed: TestCertificates.Signed) -> String {
         let head: [UInt8] = [0x30, 0x77, 2, 1, 1, 4, 32]
         let curve: [UInt8] = [6, 8, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 3, 1, 7]

@@ -8,7 +8,7 @@ import Testing
 @testable import DunlinFiles
 @testable import LocalBroker
 
-/// Each kind of file, saved in each way.
+/// Tests each kind of file with each encoding and line ending.
 @Suite("Files as people save them")
 struct SavedFileTests {
     @Test("a password file is read however it was saved", arguments: FileForm.allCases)

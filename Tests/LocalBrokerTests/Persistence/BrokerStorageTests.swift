@@ -17,7 +17,7 @@ struct BrokerStorageTests {
         }
     }
 
-    /// The payload of what is retained for a topic; nil if nothing is.
+    /// Returns the payload of a topic's retained message, or nil if it has none.
     private func retained(_ topic: String, _ broker: TestBroker) -> String? {
         let entry = Array(topic.utf8).withUnsafeBytes {
             broker.broker.retained.message(topic: $0, nowMilliseconds: BrokerShared.wallClock())

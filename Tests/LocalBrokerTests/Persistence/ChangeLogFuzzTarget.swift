@@ -3,7 +3,8 @@ import Testing
 
 @testable import DunlinStorage
 
-/// An input is read both as a log file and as the changes of one record, which a fuzzer could not get past the checksum.
+/// An input is read as a log file, and also as the changes of one record, because a fuzzer cannot produce valid
+/// checksums.
 @Suite("Fuzz target for the change log")
 struct ChangeLogFuzzTarget: FuzzTarget {
     private static let generation: UInt64 = 1 << 63 | 7
@@ -21,7 +22,7 @@ struct ChangeLogFuzzTarget: FuzzTarget {
         return [first, second].map { Array($0.dropFirst(ChangeRecord.headerBytes)) } + [first + second]
     }
 
-    /// Without the end marker.
+    /// Encodes the changes as one record, without the end marker.
     private static func record(_ changes: [StorageChange], at offset: Int = 0) -> [UInt8] {
         ChangeRecord.encode(changes, generation: Self.generation, at: offset, followsSync: true)
             .dropLast(ChangeRecord.headerBytes)

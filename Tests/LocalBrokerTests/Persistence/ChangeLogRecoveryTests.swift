@@ -44,7 +44,7 @@ private struct LoggingDirectory {
     }
 }
 
-/// A volume that is low on space has no change log.
+/// The suite is skipped on a volume that is low on space, because such a volume has no change log.
 @Suite("Change log recovery", .enabled(if: DiskSpace.volume(at: "/tmp")?.changeLogCapacity != 0))
 struct ChangeLogRecoveryTests {
     private func topics(_ storage: SQLiteStorage) async throws -> [String] {

@@ -14,7 +14,7 @@ struct ChangeRecordTests {
 
     private static func generation(after commit: UInt64) -> UInt64 { 1 << 63 | commit << 23 | 77 }
 
-    /// The records, and then the end marker.
+    /// Returns one encoded record for each write, followed by the end marker.
     private func records(
         _ writes: [[StorageChange]],
         generation: UInt64 = Self.generation,

@@ -10,7 +10,8 @@ private struct LoadModel {
         /// Independent arrivals with this mean interval.
         case random(Int)
         case periodic(Int)
-        /// Sends `window` messages, and the next ones this long after their acknowledgements.
+        /// Sends `window` messages, waits for their acknowledgements, and sends the next ones after a delay in this
+        /// range.
         case waiting(ClosedRange<Int>, window: Int = 1)
     }
 
@@ -93,7 +94,7 @@ private struct LoadModel {
 
     private static func earliest(of publishers: [Publisher]) -> Int {
         var (earliest, index) = (0, 1)
-        // Much faster than `min(by:)` in an unoptimized build.
+        // This loop is much faster than `min(by:)` in an unoptimized build.
         while index < publishers.count {
             if publishers[index].next < publishers[earliest].next { earliest = index }
             index += 1

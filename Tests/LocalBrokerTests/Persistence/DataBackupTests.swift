@@ -51,7 +51,7 @@ struct DataBackupTests {
             async let writing: Void = {
                 while !isOver.load(ordering: .relaxed), !Task.isCancelled {
                     let next = stored.load(ordering: .relaxed) + 1
-                    // Two rows each: both or none must be there.
+                    // Each write has two rows, and the backup must contain both or neither.
                     try await storage.write(
                         ["a", "b"].map { .put(.retained("\($0)/\(next)", "x", stamp: 1)) },
                         isDurable: false

@@ -3,7 +3,7 @@ import Testing
 
 @testable import DunlinStorage
 
-/// A volume that is low on space has no change log.
+/// The suite is skipped on a volume that is low on space, because such a volume has no change log.
 @Suite("The space of logged deletions", .enabled(if: DiskSpace.volume(at: "/tmp")?.changeLogCapacity != 0))
 struct DeletedSpaceTests {
     enum Deletion: CaseIterable {

@@ -11,7 +11,7 @@ struct RecentArrivalsTests {
         var arrivals = RecentArrivals()
         var counters: [UInt64] = [0, 0]
 
-        /// Numbers a queue of messages with these identities.
+        /// Receives a queue of messages with these identities, and returns their storage numbers.
         mutating func receive(_ queue: [UInt64], on shard: Int = 0, time: UInt64 = 1, expiry: UInt64 = 0) -> [UInt64] {
             var last: UInt64 = 0
             let numbers = queue.map { identity in
@@ -66,7 +66,8 @@ struct RecentArrivalsTests {
                 #expect(owners.updateValue(identity, forKey: number) ?? identity == identity)
             }
         }
-        // There are 62 free values between two messages. After that, the rest of a queue is stored again.
+        // There are 62 free storage numbers between two messages. Once they are used up, the rest of a queue is stored
+        // again.
         #expect((owners.count == 100 + Int(sessions)) == (sessions <= 62))
     }
 

@@ -20,7 +20,7 @@ struct SortedListTests {
         var random = SplitMix64(seed: seed)
         var list = SortedList<Int>()
         var plain: [Int] = []
-        // Grows, and then shrinks to nothing.
+        // The list grows in the first half of the rounds and shrinks to nothing in the second.
         for round in 0..<4_000 {
             let number = Int.random(in: 0..<2_000, using: &random)
             let position = list.lowerBound { $0 < number }

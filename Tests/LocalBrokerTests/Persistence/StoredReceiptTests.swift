@@ -104,7 +104,7 @@ struct StoredReceiptTests {
             try await publisher.send(.message("t", "x", .exactlyOnce, dup: true, id: 7))
             try await publisher.expect(self.acknowledgement(7))
             #expect(try await peer.records().isEmpty)
-            // A new receipt removes the mark (identifier 0) which says that peers have all the messages.
+            // A new receipt removes the entry with identifier 0, which records that the peers have all the messages.
             try await publisher.send(.message("t", "y", .exactlyOnce, id: 8))
             try await publisher.expect(self.acknowledgement(8))
             #expect(try await self.receipts(left) == [7, 8])

@@ -9,7 +9,7 @@ func bytes(_ hex: String) -> [UInt8] {
     }
 }
 
-/// Runs a typed throwing body and gives what it returned or threw.
+/// Runs `body` and returns its value or its error as a `Result`.
 func outcome<T>(_ body: () throws(ProtocolError) -> T) -> Result<T, ProtocolError> {
     do throws(ProtocolError) {
         return .success(try body())
@@ -34,7 +34,7 @@ func scan(_ input: [UInt8], from offset: Int = 0, limit: Int = .max) throws(Prot
     try FrameScanner.next(in: input.span.bytes, from: offset, maximumPacketSize: limit)
 }
 
-/// The one packet the input holds; `nil` if the input is not complete.
+/// Decodes the single packet in the input, or returns `nil` if the input is incomplete.
 func decode(
     _ input: [UInt8],
     _ version: ProtocolVersion,
@@ -49,14 +49,13 @@ func mistake(_ hex: String, _ version: ProtocolVersion, from sender: Sender = .c
     outcome { () throws(ProtocolError) in try decode(bytes(hex), version, from: sender) }.error
 }
 
-/// The bytes of a packet.
 func encode(_ packet: Packet, _ version: ProtocolVersion) throws(ProtocolError) -> [UInt8] {
     var buffer = ByteBuffer()
     try packet.encode(into: &buffer, version: version)
     return Array(buffer: buffer)
 }
 
-/// The view of the PUBLISH the input holds.
+/// Returns a view of the PUBLISH packet in the input.
 func publishView(
     _ input: [UInt8],
     _ version: ProtocolVersion,

@@ -36,7 +36,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
 extension GoldenPacket {
     // MARK: MQTT 3.1 and 3.1.1
 
-    /// The packets that are the same in both.
+    /// The packets that are identical in MQTT 3.1 and 3.1.1.
     private static let old: [GoldenPacket] = [ProtocolVersion.v31, .v311].flatMap { version in
         [
             GoldenPacket(
@@ -347,7 +347,7 @@ extension GoldenPacket {
     ]
 }
 
-/// Properties with some of them set.
+/// Returns empty properties as modified by `set`.
 func properties(_ set: (inout Properties) -> Void) -> Properties {
     var properties = Properties()
     set(&properties)

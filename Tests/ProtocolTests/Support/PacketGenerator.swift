@@ -135,7 +135,7 @@ struct PacketGenerator {
                 properties.subscriptionIdentifiers = generator.some(0...3) { $0.subscriptionID() }
             }
         }
-        // Now and then a body that needs three bytes of remaining length.
+        // Occasionally generate a body whose remaining length needs three bytes.
         let length = self.chance(1) ? 0...20_000 : 0...200
         return Publish(
             topic: properties.topicAlias != nil && self.flip() ? "" : self.topic(),

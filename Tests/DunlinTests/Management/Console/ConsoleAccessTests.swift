@@ -10,7 +10,7 @@ import Testing
 struct ConsoleAccessTests {
     private static let token = "0123456789abcdef0123456789abcdef"
 
-    /// Nil if the request is allowed.
+    /// Returns the reason for refusing a request, or nil if the request is allowed.
     private static func problem(
         _ anonymous: ConsoleConfiguration.Anonymous = .loopback,
         from address: String = "127.0.0.1",

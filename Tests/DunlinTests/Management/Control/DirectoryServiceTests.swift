@@ -6,7 +6,7 @@ import Testing
 
 @testable import DunlinControl
 
-/// Services that call each other directly.
+/// A network of directory services that call each other directly.
 private final class ServiceNetwork: Sendable {
     struct State {
         var services: [String: DirectoryService] = [:]

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The buffer of a failover replay")
 struct ReplayBufferTests {
-    /// Ten entries of 23 bytes, at the times 1 to 10.
+    /// Returns a buffer with ten entries of 23 bytes each, at the times 1 to 10.
     private func filled() -> ReplayBuffer {
         (1...10).reduce(into: ReplayBuffer()) { (buffer, time: UInt8) in
             buffer.append(page: [3, 0, 0, 0, time] + [UInt8](repeating: 0, count: 18), lastTime: UInt64(time))

@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// Lagging peers, which are unreachable while a session migrates.
+/// Tests with lagging peers, which are unreachable while a session migrates.
 extension CutoverTests {
     /// A residual backlog with these payloads, encoded as the source sends it.
     private func residual(_ payloads: [String]) -> ByteBuffer {
@@ -154,7 +154,7 @@ extension CutoverTests {
                 try await client.expectMessage("t", "\(round)")
                 // The broker must read the PUBACK before the takeover.
                 try await client.expectNothing()
-                // Connections go to the shards in turn.
+                // New connections are assigned to the shards in round-robin order.
                 client = try await broker.client()
                 try await client.send(.connect(.test("s", isPersistent: true)))
                 let claim = try await claims.next()

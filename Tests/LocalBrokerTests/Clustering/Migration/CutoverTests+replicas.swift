@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// Migrations on a node that has a replica node.
+/// Tests of migrations on a node that has a replica node.
 extension CutoverTests {
     private func run(
         _ storage: MemoryStorage,

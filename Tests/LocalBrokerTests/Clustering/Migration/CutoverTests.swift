@@ -174,7 +174,7 @@ struct CutoverTests {
                 let peer = try await broker.attachPeer("b")
                 let claims = Claims()
                 broker.broker.setSessionClaims(claims)
-                // Connections go to the shards in turn.
+                // New connections are assigned to the shards in round-robin order.
                 var others: [TestClient] = []
                 for index in 0..<round {
                     let other = try await broker.client()

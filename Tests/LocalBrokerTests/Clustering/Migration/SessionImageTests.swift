@@ -73,7 +73,7 @@ struct SessionImageTests {
 
     private func subscribed(_ state: SessionState) throws -> SessionState {
         var subscribed = SessionState()
-        // This node may have given the number to another subscription.
+        // The destination may already have assigned a shared subscription's number to another subscription.
         _ = subscribed.shares.assign(Array("$share/other/s".utf8))
         for (filter, held) in try #require(SessionImage.decodeSubscriptions(SessionImage.encode(state.subscriptions))) {
             subscribed.subscriptions[FilterKey(filter)] = held

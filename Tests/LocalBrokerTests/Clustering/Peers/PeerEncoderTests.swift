@@ -13,7 +13,7 @@ struct PeerEncoderTests {
     private final class Driver {
         var encoder = PeerEncoder()
 
-        /// The payload is the serial number.
+        /// Adds a message to the encoder, with its serial number as the payload.
         func add(_ serial: UInt64, _ qos: QoS = .atLeastOnce, peer: PeerSlot = 0, _ special: Special? = nil) -> Bool {
             let receiver = CrossShardBuffer.Receiver(
                 slot: peer,

@@ -40,7 +40,7 @@ struct RoutedBatchTests {
         return (result.count, result.areStored, shards)
     }
 
-    /// What each client receives of a random batch that ends with a malformed record.
+    /// Returns the messages that each client receives from a random batch that ends with a malformed record.
     private func deliveries(seed: UInt64, isRouted: Bool) async throws -> [[Publish]] {
         var generator = SplitMix64(seed: seed)
         let levels: [QoS] = [.atMostOnce, .atLeastOnce, .exactlyOnce]

@@ -6,7 +6,7 @@ import Testing
 struct DeliveryHistoryAgingTests {
     private let client = ClientID(text: "roaming")
 
-    /// Every other number, as a member of a share group receives them.
+    /// Returns every second message number, as one of two members of a share group would receive them.
     private func deliveries(_ range: Range<UInt64>) -> NumberRuns {
         var runs = NumberRuns()
         for number in range { runs.insert(2 * number, in: 1) }

@@ -26,7 +26,7 @@ struct MessageIDTests {
     )
     func origins(shape: Int, hasPublisher: Bool) {
         var origin = ByteBuffer()
-        // This prefix is as long as an identity.
+        // The publisher prefix written here has the same length as a message identity.
         if hasPublisher { RetainedPublisher.write(clientID: "thermostat", userName: "ann", to: &origin) }
         let earlier: MessageOrigin.Earlier? =
             shape == 2 ? MessageOrigin.Earlier(node: 9, batch: 0, isReplicated: false) : nil

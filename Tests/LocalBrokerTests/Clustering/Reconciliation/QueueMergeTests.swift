@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Merging a queue in pages")
 struct QueueMergeTests {
-    /// Each message has its packet identifier as its sequence number.
+    /// Returns a queue in which each message's sequence number equals its packet identifier.
     private func log(_ ids: [UInt16]) -> SessionQueue {
         var log = SessionQueue()
         for id in ids {

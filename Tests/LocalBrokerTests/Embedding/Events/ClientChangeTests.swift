@@ -43,7 +43,7 @@ struct ClientChangeTests {
             #expect(isComplete)
             let messages: [DroppedMessages] = reported.withLock { $0 }
             #expect(messages.allSatisfy { $0.clientID == "c" && $0.cause == .queueFull })
-            // They are reported about once a second, not individually.
+            // Dropped messages are reported about once a second, not individually.
             #expect(messages.count < 10)
         }
     }

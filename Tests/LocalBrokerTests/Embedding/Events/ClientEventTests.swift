@@ -119,7 +119,7 @@ struct ClientEventTests {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
             let count = 60
-            // Each connection is accepted by another shard.
+            // Each connection is accepted by a different shard than the previous one.
             for _ in 0..<count { _ = try await broker.connected(.test("c", isPersistent: true)) }
             _ = try await eventually { events.events.count >= 2 * count - 1 }
             let gone = "disconnected: c, \(ConnectionEnding.ended(.sessionTakenOver))"
@@ -213,7 +213,7 @@ struct ClientEventTests {
         }
     }
 
-    // MARK: Refused
+    // MARK: Refused clients
 
     @Test("a refused client is reported with the reason")
     func refused() async throws {

@@ -102,7 +102,7 @@ struct MessageEventTests {
         }
     }
 
-    // MARK: Dropped
+    // MARK: Dropped messages
 
     @Test("dropped messages are reported with their count and cause")
     func dropped() async throws {

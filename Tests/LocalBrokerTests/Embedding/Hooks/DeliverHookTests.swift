@@ -7,7 +7,7 @@ import Testing
 
 @Suite("The deliver hook")
 struct DeliverHookTests {
-    /// The hook delivers a message only to clients whose identifier appears in its payload.
+    /// Returns a configuration whose hook delivers a message only to clients whose identifier appears in its payload.
     private func configuration(_ record: HookRecord) -> BrokerConfiguration {
         .hooked {
             $0.hooks.deliver = { message, receiver in

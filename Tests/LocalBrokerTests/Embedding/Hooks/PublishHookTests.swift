@@ -10,7 +10,7 @@ import Testing
 struct PublishHookTests {
     private static let both = [ProtocolVersion.v311, .v5]
 
-    /// Decides by the last level of the topic.
+    /// A publish hook that chooses its verdict by the last level of the topic.
     @Sendable
     private static func decide(_ message: inout Message, _ client: ClientInfo) throws -> PublishVerdict {
         switch message.topic.split(separator: "/").last {
@@ -353,7 +353,7 @@ struct PublishHookTests {
 }
 
 extension Broker {
-    /// Publishes as the application does: not as a client.
+    /// Publishes a message as the embedding application, not as a client.
     fileprivate func publishOwn(_ topic: String, _ payload: String) async {
         await withCheckedContinuation { done in
             self.shared.mailboxes[0].post(
@@ -361,7 +361,7 @@ extension Broker {
                     withMessage(topic: topic, payload: payload, qos: .atMostOnce) {
                         _ = shard.delivery.publish($0)
                     }
-                    // Otherwise the message that the hook is deciding on could overtake this one.
+                    // Send the message to the other shards now, so that the message in the hook cannot overtake it.
                     shard.delivery.postCrossShardBuffers()
                     done.resume()
                 }

@@ -163,7 +163,7 @@ struct LocalMessagesTests {
                     try await group.waitForAll()
                 }
             }
-            // The sequence can be read further.
+            // The sequence can still be read after its earlier readers were cancelled.
             try await broker.broker.publish(Message("t", "later"))
             for await message in messages {
                 #expect(message.text == "later")
@@ -245,7 +245,7 @@ struct LocalMessagesTests {
                 #expect(counts["t \(message.text)"] == 1)
                 rest.insert("t \(message.text)")
             }
-            // What the client has not acknowledged goes to the other member.
+            // The messages that the client has not acknowledged go to the other member.
             try await client.disconnect()
             let peer = try await broker.attachPeer("b")
             try await peer.publish("t", "for the group", groups: ["$share/g/t"])

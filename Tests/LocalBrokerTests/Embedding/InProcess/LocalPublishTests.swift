@@ -43,7 +43,7 @@ struct LocalPublishTests {
             for round in 0..<20 {
                 let first = next
                 next += 100
-                // Another task each time.
+                // Each round publishes from a new task.
                 try await Task {
                     let messages = (first..<first + 99).lazy.map {
                         Message("t", "\($0)", qos: round % 2 == 0 ? .atMostOnce : .atLeastOnce)
@@ -198,7 +198,8 @@ struct LocalPublishTests {
                 try await peer.setCongested(true)
                 try await broker.broker.publish(Message("t", "1", qos: .atLeastOnce))
                 try await eventually("the peer is sent the message") { try await peer.records().count == 1 }
-                // Submitted directly, because a task that calls `publish` might not start before the stop.
+                // Submit the message directly, because a task that calls `publish` might not start before the broker
+                // stops.
                 var records = ByteBuffer()
                 let refusal = broker.broker.shared.localEncoder().append(
                     Message("t", "2", qos: .atLeastOnce),

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Counts what other tasks do.
+/// A counter that concurrent tasks can increment.
 final class TestCounter: Sendable {
     private let state = Atomic(0)
 

@@ -62,7 +62,7 @@ struct ConnectionLimitTests {
             var clients: [TestClient] = []
             for _ in 0..<Admission.refusalsMax { clients.append(try await broker.client()) }
             #expect(try await eventually { broker.broker.shared.admission.count == Admission.refusalsMax + 1 })
-            // It may be closed before this side has set it up.
+            // The broker may close this connection before the client has finished setting it up.
             _ = try? await broker.client()
             #expect(try await eventually { await broker.statistics.closedAtAccept == 1 })
             for client in clients { try await client.abort() }
@@ -191,7 +191,7 @@ struct ConnectionLimitTests {
         try await TestBroker.run(.test { $0.memoryMark = .bytes(1) }) { broker in
             let isNoticed = try await eventually {
                 let (client, reason) = try await self.response(broker, "a")
-                // The broker may have closed it already.
+                // The broker may have closed the connection already.
                 try? await client.abort()
                 return reason == .serverBusy
             }
@@ -248,8 +248,8 @@ struct MessageLimitTests {
         let subscriber = try broker.connect("s", .subscribe(wanted))
         let publisher = try broker.connect("p")
         let other = try broker.connect("o")
-        // Send one message whenever the broker reads, because a read is always processed completely. The first two pass
-        // at once, and then one every half second.
+        // Send one message whenever the broker reads, because a read is always processed completely. The first two
+        // messages pass at once, and after that one passes every half second.
         for milliseconds in 0..<3000 {
             while !publisher.connection.isStalled { try publisher.send([.message("t", "x")]) }
             broker.pass(.zero)

@@ -7,7 +7,7 @@ import Testing
 struct MemoryGovernorTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    /// The directives for samples, a second apart.
+    /// Passes the samples to the governor one second apart, and returns its directives.
     private func directives(_ governor: inout MemoryGovernor, _ samples: [Int]) -> [MemoryGovernor.Directive] {
         samples.enumerated().map { second, bytes in
             governor.onSample(residentBytes: bytes, now: self.start + .seconds(Int64(second)))

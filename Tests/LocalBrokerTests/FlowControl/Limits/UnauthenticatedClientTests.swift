@@ -29,7 +29,7 @@ struct UnauthenticatedClientTests {
     func shortMemory() async throws {
         try await TestBroker.run { broker in
             let wire = try await TestWire(to: broker.address)
-            // 256 KiB are announced.
+            // The header announces a packet of 256 KiB.
             let beginning: [UInt8] = [0x10, 0xFC, 0xFF, 0x0F] + Array(repeating: 0, count: 20_000)
             try await wire.send(beginning)
             try await eventually("the bytes are read") {

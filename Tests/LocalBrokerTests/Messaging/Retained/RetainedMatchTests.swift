@@ -105,7 +105,7 @@ struct RetainedMatchTests {
     )
     func skips(filter: String) {
         let store = RetainedStore()
-        // Many topics that do not match, before, between and after those that do.
+        // Add many topics that do not match, before, between and after those that do.
         for index in 0..<5000 {
             store.set("noise/\(index)", "x", stamp: 1)
             store.set("zoo/\(index)", "x", stamp: 1)

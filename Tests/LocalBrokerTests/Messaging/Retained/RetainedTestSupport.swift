@@ -1,7 +1,7 @@
 @testable import LocalBroker
 
 extension RetainedStore {
-    /// Sets or, with an empty payload, clears a topic. The record is the payload.
+    /// Sets a topic's retained message, or clears it if the payload is empty. The payload serves as the whole record.
     @discardableResult
     func set(
         _ topic: String,

@@ -212,7 +212,7 @@ struct RoutingThreadTests {
         let errors = Atomic<Int>(0)
         let writer: @Sendable () -> Void = {
             for generation in 1...4000 as ClosedRange<UInt32> {
-                // One route, retargeted: the slot is the generation.
+                // Each generation retargets the same route to the slot with the generation's number.
                 let operation: RouteOperation =
                     generation == 1
                     ? .add("a/b", sessionID(1))
@@ -255,7 +255,7 @@ struct RoutingThreadTests {
         let quiesced = Atomic<Int>(0)
         let bodies: [@Sendable () -> Void] = (0..<2).map { index in
             {
-                // Each loop is reader and writer, as a shard is.
+                // Each loop both reads and writes the table, as a shard does.
                 let reader = table.reader(index)
                 for round in 0..<5000 {
                     reader.enter()

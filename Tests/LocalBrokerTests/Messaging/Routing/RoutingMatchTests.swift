@@ -41,7 +41,7 @@ struct RoutingMatchTests {
         no("ACCOUNTS", "Accounts"), no("/finance", "finance"), no("finance/", "finance"), yes("/", "/"),
         no("/", "//"), yes("+/+", "/"), yes("a//b", "a//b"), yes("a/+/b", "a//b"), no("a/b", "a//b"),
         yes("//#", "//"), yes("//#", "//a"), yes("/#", "/"), no("/#", "a"), yes("+//+", "//"),
-        // Lengths around the eight and sixteen bytes that are compared as words.
+        // These lengths are close to 8 and 16 bytes, which are compared as machine words.
         yes("12345678", "12345678"), yes("12345678/a", "12345678/a"), no("12345678", "12345679"),
         no("1234567", "12345678"), yes("123456789abcdef0/x", "123456789abcdef0/x"),
         no("123456789abcdef0", "123456789abcdef1"), yes("123456789abcdef01/x", "123456789abcdef01/x"),

@@ -62,7 +62,7 @@ struct RoutingOnlyReaderTests {
 
     private final class Counts: Sendable {
         let published = Atomic<Int>(0)
-        /// Callbacks on another thread than the reader's.
+        /// The number of callbacks that ran on a thread other than the reader's.
         let elsewhere = Atomic<Int>(0)
     }
 

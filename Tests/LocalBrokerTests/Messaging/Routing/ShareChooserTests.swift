@@ -143,7 +143,7 @@ struct ShareChooserTests {
     func hash() {
         let members: [UInt32] = [2, 4, 10]
         let names: [UInt64] = [11, 22, 33]
-        /// The node that the node `index` chooses.
+        /// Returns the node to which node `index` sends a message with this key.
         func chosen(by index: Int, key: UInt32, without gone: Int? = nil) -> Int? {
             let others = (0..<3).filter { $0 != index && $0 != gone }
             let group = Group(present: Int(members[index]), peers: others.map { (members[$0], .none) })

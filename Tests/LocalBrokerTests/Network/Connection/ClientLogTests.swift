@@ -92,7 +92,7 @@ struct ClientLogTests {
         }
     }
 
-    // MARK: Refused
+    // MARK: Refused clients
 
     @Test("a refused login is logged with the user name, with newlines escaped")
     func refusedLogin() async throws {

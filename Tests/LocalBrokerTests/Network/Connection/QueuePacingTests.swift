@@ -9,7 +9,7 @@ struct QueuePacingTests {
         .uptimeNanoseconds(UInt64(100_000 + milliseconds) * 1_000_000)
     }
 
-    /// Whether publishers wait at the end of each second, for a client that reads at these rates.
+    /// Returns, for each second, whether publishers are under backpressure while a client reads at the given rate.
     private func waits(rates: [Int], isBacklog: Bool = false) -> [Bool] {
         var pacing = QueuePacing()
         if !isBacklog { pacing.onShortQueue() }

@@ -12,7 +12,7 @@ struct SendPacerTests {
         let roundTrip: Int
         /// The paced bytes that wait in the session's queue.
         var queued: Int = 1 << 40
-        /// What the kernel reports, if that is not `roundTrip`.
+        /// The round-trip time that the kernel reports, if it differs from `roundTrip`.
         var reportedRoundTrip: Int?
         var pacer: SendPacer = SendPacer(now: Self.start)
         var written: Int = 0
@@ -25,7 +25,7 @@ struct SendPacerTests {
             /// The bytes that crossed the link.
             var sent: Int = 0
             var paced: Int = 0
-            /// The most bytes that were waiting for the link, and in the queue.
+            /// The peak number of bytes waiting for the link. `queued` is the peak for the session's queue.
             var waiting: Int = 0
             var queued: Int = 0
         }

@@ -11,7 +11,7 @@ struct ProxyHeaderTests {
     struct Golden: Sendable, CustomTestStringConvertible {
         var testDescription: String
         var bytes: [UInt8]
-        /// Address and port; nil where the header names none.
+        /// The expected source address and port, or nil if the header names none.
         var source: (String, Int)?
     }
 
@@ -257,7 +257,7 @@ struct ProxyHeaderTests {
     }
 }
 
-/// Sends bytes before all others.
+/// Sends the given bytes before any other data on the connection.
 private final class SendFirst: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

@@ -156,7 +156,7 @@ struct TLSListenerTests {
         var testDescription: String
         /// Breaks a valid setup.
         var spoil: @Sendable (TestCertificates, inout BrokerConfiguration.Listener.TLSOptions) throws -> Void
-        /// The end of the name that the error must contain, and a part of the reason.
+        /// The end of the file name that the error must contain. `reason` is a part of the expected explanation.
         var name: String
         var reason: String
     }
@@ -311,7 +311,7 @@ struct TLSListenerTests {
     func slowHandshake(length: Int) async throws {
         try await TestCertificates.runBroker(.test { $0.connectTimeoutSeconds = 1 }) { _, broker in
             let wire = try await TestWire(to: broker.address)
-            // The beginning of a record that begins a handshake.
+            // These bytes are the start of a TLS handshake record.
             let beginning: [UInt8] = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3] + Array(repeating: 7, count: 100)
             // The write fails if the timeout has already expired on a busy machine.
             try? await wire.send(Array(beginning[..<length]))

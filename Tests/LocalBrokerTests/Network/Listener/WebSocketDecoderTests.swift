@@ -31,7 +31,7 @@ struct WebSocketDecoderTests {
         return (Array(payload.readableBytesView), controls, nil)
     }
 
-    /// The example in RFC 6455, 5.7.
+    /// Uses the example in RFC 6455, section 5.7.
     @Test("the masked example frame of RFC 6455 decodes to its payload")
     func example() {
         let result = Self.decode([[0x82, 0x85, 0x37, 0xFA, 0x21, 0x3D, 0x7F, 0x9F, 0x4D, 0x51, 0x58]])

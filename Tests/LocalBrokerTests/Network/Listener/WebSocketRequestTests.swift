@@ -227,7 +227,7 @@ struct WebSocketRequestTests {
         #expect(reason.contains(text))
     }
 
-    /// The example in RFC 6455, 1.3.
+    /// Uses the example in RFC 6455, section 1.3.
     @Test("a WebSocket upgrade response has the accept key and the client's first supported subprotocol")
     func response() throws {
         #expect(WebSocketRequest.acceptKey(TestWebSocket.key) == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")

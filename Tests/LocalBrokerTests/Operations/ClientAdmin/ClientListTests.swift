@@ -99,7 +99,7 @@ struct ClientListTests {
             try await withThrowingTaskGroup { group in
                 for id in ids.filter({ $0.hasSuffix("3") || $0.hasSuffix("7") }) {
                     group.addTask {
-                        // Each connection is accepted by another shard, and the session is transferred there.
+                        // Each connection is accepted by a different shard, to which the session is transferred.
                         while !end.isReached.load(ordering: .relaxed), !Task.isCancelled {
                             try await broker.reconnect(id).abort()
                         }
@@ -173,7 +173,7 @@ struct ClientListTests {
             try await Self.add((10..<20).map { "\($0)" + String(repeating: "x", count: 65_000) }, to: broker)
             let query = ClientQuery(pattern: IdentifierPattern("y"), countMax: 10)
             let part = try await Self.firstPart(broker, query)
-            // A busy machine scans even fewer.
+            // A busy machine may scan fewer than three sessions.
             #expect(try part.count == 0 && #require(part.next) <= 3)
         }
     }

@@ -189,7 +189,7 @@ struct SteeringTests {
                         let client = try await broker.client()
                         try await client.send(.connect(.test("c", isPersistent: true)))
                         _ = try await client.next()
-                        // The broker may have closed it already.
+                        // The broker may have closed the connection already.
                         try? await client.abort()
                     }
                 }

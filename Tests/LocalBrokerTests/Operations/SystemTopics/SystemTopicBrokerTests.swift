@@ -125,7 +125,7 @@ struct SystemTopicBrokerTests {
             #expect(status.payloadBytesReceived == 9)
             #expect(status.connectsReceived == 2)
             #expect(status.connectionsOpened == 2)
-            // CONNECT, SUBSCRIBE twice; CONNECT, PUBLISH twice.
+            // One client sent CONNECT and two SUBSCRIBE packets, and the other sent CONNECT and two PUBLISH packets.
             #expect(status.packetsReceived == 6)
             #expect(status.packetsSent == 6)
             try await client.subscribe("kept")

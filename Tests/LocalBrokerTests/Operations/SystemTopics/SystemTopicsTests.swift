@@ -70,7 +70,7 @@ struct SystemTopicsTests {
         status.statistics.messagesReceived = 600
         status.statistics.droppedSlowConsumer = 60
         let messages = topics.onStatus(status, now: .uptimeNanoseconds(60_000_000_000))
-        // 600 a minute, weighted by 1 - 1/e.
+        // The expected value is 600 messages a minute, weighted by 1 - 1/e.
         #expect(Self.value("load/publish/received/1min", in: messages) == "379.27")
         #expect(Self.value("load/publish/dropped/1min", in: messages) == "37.93")
         #expect(Self.value("load/publish/sent/1min", in: messages) == nil)

@@ -98,14 +98,14 @@ struct TestBroker {
         }
     }
 
-    /// Sessions that exist, connected or not.
+    /// The number of sessions, whether or not their clients are connected.
     var sessionCount: Int { self.broker.shared.directory.count }
 
     var statistics: ShardStatistics { get async { await self.broker.statistics() } }
 }
 
 extension BrokerConfiguration {
-    /// Three shards, a free port, and no log.
+    /// Returns a configuration with three shards, a free port and no logging.
     static func test(_ configure: (inout BrokerConfiguration) -> Void = { _ in }) -> BrokerConfiguration {
         var configuration = BrokerConfiguration()
         configuration.shards = 3

@@ -11,7 +11,7 @@ struct LoopJobSchedulerTests {
     private final class Job: Sendable {
         private let times = Mutex<[NIODeadline]>([])
 
-        /// When its steps ran, in microseconds.
+        /// The times at which the job's steps ran, in microseconds.
         var steps: [UInt64] { self.times.withLock { $0.map { $0.uptimeNanoseconds / 1_000 } } }
 
         func run(steps: Int, _ scheduler: LoopJobScheduler, _ loop: any EventLoop) {

@@ -17,7 +17,7 @@ extension TestFiles {
     static func hash(_ password: String) -> PasswordHash { PasswordHash.make(password: password, iterations: 4096) }
 }
 
-/// Makes access decisions time out when the test says so.
+/// A clock that lets a test choose when access decisions time out.
 final class DecisionClock: Sendable {
     private struct Wait {
         var loop: any EventLoop
@@ -51,7 +51,7 @@ final class DecisionClock: Sendable {
 }
 
 extension BrokerConfiguration {
-    /// A test's configuration with these files.
+    /// Returns a test configuration that uses these password and ACL files.
     static func access(
         passwords: String? = nil,
         rules: String? = nil,

@@ -56,7 +56,7 @@ struct AuthorizerTests {
         try await self.run(\.access.decisionTimeoutSeconds, 1000, body)
     }
 
-    /// Runs a test with one setting.
+    /// Runs a test with a `TestAuthorizer` and one changed broker setting.
     private func run<Value>(
         _ setting: WritableKeyPath<BrokerConfiguration, Value>,
         _ value: Value,

@@ -122,7 +122,7 @@ struct ClientInfoTests {
         }
     }
 
-    /// Attaches what the client sends.
+    /// Accepts every client and stores its authentication data as the attachment.
     private struct Labels: EnhancedAuthenticator, EnhancedAuthentication {
         let method = "LABEL"
 

@@ -27,7 +27,7 @@ struct DecisionPoolTests {
     /// Requests a decision that completes only when its task is cancelled.
     private func submit(_ pool: DecisionPool, _ name: String, _ origin: AddressOrigin?) async throws {
         try await self.decide(pool, name, origin) {
-            // It ends early only when the task is cancelled.
+            // The sleep ends early only when the task is cancelled.
             try? await Task.sleep(for: .seconds(3600))
             return "cancelled"
         }

@@ -13,7 +13,7 @@ struct EnhancedAuthenticationTests {
         try await self.run(\.access.allowsSCRAM, true, body)
     }
 
-    /// Runs a test with one setting.
+    /// Runs a test with one changed broker setting.
     private func run<Value>(
         _ setting: WritableKeyPath<BrokerConfiguration, Value>,
         _ value: Value,

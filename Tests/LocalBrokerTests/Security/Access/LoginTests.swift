@@ -315,7 +315,7 @@ struct LoginTests {
         let isCancelled = Mutex(false)
         let authenticator = TestAuthenticator { _ in
             isCalled.withLock { $0 = true }
-            // It ends early only when the task is cancelled.
+            // The sleep ends early only when the task is cancelled.
             try? await Task.sleep(for: .seconds(3600))
             isCancelled.withLock { $0 = Task.isCancelled }
             return .accept(AcceptedClient(userName: nil))

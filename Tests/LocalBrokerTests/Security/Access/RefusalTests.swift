@@ -50,7 +50,7 @@ struct RefusalTests {
             for example in [
                 Example(user: "moved", password: "p", reason: .serverMoved, text: "157 p", server: "b:1883"),
                 Example(user: "moved", reason: .serverMoved),
-                // Only two reason codes allow a server reference.
+                // A server reference is omitted, because only two other reason codes allow one.
                 Example(user: "banned", password: "p", reason: .banned, text: "138 p"),
                 // This client is refused by the password file.
                 Example(user: "alice", password: "p", reason: .badUserNameOrPassword, text: "134 p"),

@@ -175,7 +175,7 @@ struct RuleTests {
         try await self.run { broker, _ in
             let alice = try await broker.user("alice", id: "c", isPersistent: true)
             try await alice.subscribe("home/lamp")
-            // There are more attempts than shards.
+            // Make more attempts than there are shards, so that every shard handles one.
             for _ in 0..<4 {
                 try await broker.expectRefused(.credentials("bob", "bobpw", id: "c", version), .notAuthorized)
                 try await broker.expectRefused(.test("c", version), .notAuthorized)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("SCRAM-SHA-256")
 struct SCRAMTests {
-    /// RFC 7677, section 3: user "user", password "pencil".
+    /// The verifier from RFC 7677, section 3, for the user "user" with the password "pencil".
     private static let verifier = SCRAMVerifier(
         password: Array("pencil".utf8),
         salt: Base64.decode("W22ZaJ0SNY7soEsUEjb6gQ==") ?? [],
@@ -108,7 +108,7 @@ struct SCRAMTests {
     }
 }
 
-/// The client's side, for tests.
+/// The client side of a SCRAM exchange, for tests.
 struct SCRAMClient {
     var user: String
     var password: String

@@ -41,7 +41,7 @@ struct DirectoryFuzzTarget: FuzzTarget {
         return !records.isEmpty
     }
 
-    /// Does what a login and the admin commands would, none of which may crash.
+    /// Performs the lookups of a login and of the admin commands, none of which may crash.
     private static func use(_ directory: Directory, name: String) {
         for case let account? in [directory.account(named: name), directory.account(named: "u")] {
             _ = directory.permissions(of: account, clientID: [0x63])

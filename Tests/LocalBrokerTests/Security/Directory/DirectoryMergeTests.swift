@@ -36,7 +36,8 @@ import Testing
         return changes[.random(in: changes.indices, using: &random)]
     }
 
-    /// Every state of three nodes with wrong clocks, partial exchanges, restored backups and cloned disks.
+    /// Returns every state that three nodes pass through in a random history with wrong clocks, partial exchanges,
+    /// restored backups and cloned disks.
     private static func history(_ random: inout SplitMix64) throws -> [CoreReplica] {
         var nodes = Array(repeating: try Self.sample(), count: 3)
         var states = [nodes[0]]

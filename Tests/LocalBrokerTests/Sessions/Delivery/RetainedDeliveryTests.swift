@@ -91,7 +91,8 @@ struct RetainedDeliveryTests {
                 }
                 var message = try await client.nextMessage()
                 while message.dup, seen[message.topic] != nil {
-                    // Acknowledged, but the connection broke before the broker saw it.
+                    // The client acknowledged this message before, but the connection broke before the broker read the
+                    // PUBACK.
                     try await client.send(.ack(Ack(.pubAck, packetID: message.packetID)))
                     message = try await client.nextMessage()
                 }
@@ -176,7 +177,7 @@ struct RetainedDeliveryTests {
             let late = try await broker.connect("late")
             try await late.subscribe("t")
             try await late.expectNothing()
-            // Other topics are not pushed into the future.
+            // The timestamps of other topics are not moved into the future.
             try await publisher.publish("u", "x", retain: true)
             let stamp = octets("u").withUnsafeBytes { broker.broker.retained.stamp(topic: $0) }
             #expect(try #require(stamp) < tomorrow)

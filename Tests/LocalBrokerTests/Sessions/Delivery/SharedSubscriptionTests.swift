@@ -44,7 +44,7 @@ struct SharedSubscriptionTests {
                 let texts = try await self.collect(member, until: "end")
                 counts.append(texts.count)
                 all += texts
-                // In order at each member. [MQTT-4.6.0-6]
+                // Each member receives its messages in order. [MQTT-4.6.0-6]
                 #expect(texts.compactMap(Int.init) == texts.compactMap(Int.init).sorted())
             }
             #expect(all.compactMap(Int.init).sorted() == Array(0..<100))

@@ -9,7 +9,7 @@ import Testing
 /// Tests the tail of a queue: the messages that are only in storage.
 @Suite("Queues that are longer than the memory")
 struct StoredTailTests {
-    /// About twenty of these tests' messages wait in memory.
+    /// A memory limit, in bytes, that holds about twenty of these tests' messages.
     private static let memory = 1024
 
     private func configuration(

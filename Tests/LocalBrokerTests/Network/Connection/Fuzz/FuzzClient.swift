@@ -196,7 +196,7 @@ final class FuzzClient {
 
     // MARK: Receiving
 
-    /// Reads what the broker has written since the last time.
+    /// Reads the bytes that the broker has written since the last call.
     func receive() {
         let bytes = self.transport.written
         guard !bytes.isEmpty else { return }
@@ -218,7 +218,8 @@ final class FuzzClient {
         }
     }
 
-    /// A client whose version is not known or not served gets its CONNACK in the form of MQTT 3.1.1. [MQTT3-3.1.2-2]
+    /// Returns the version with which to decode a frame. A client whose version is unknown or unsupported gets its
+    /// CONNACK in the MQTT 3.1.1 format. [MQTT3-3.1.2-2]
     private func decodes(_ frame: Frame) -> ProtocolVersion {
         !self.isAccepted && frame.end - frame.bodyStart == 2 && self.version == .v5 ? .v311 : self.version
     }
@@ -322,7 +323,7 @@ final class FuzzClient {
 
     private func observe(received ack: Ack) {
         if ack.kind == .pubRel, self.expected[.ack(.pubRel, ack.packetID)] == nil, self.isResumed {
-            // The release of a message that an earlier connection received. [MQTT-4.4.0-1]
+            // This PUBREL releases a message that was received on an earlier connection. [MQTT-4.4.0-1]
             if self.owed[ack.packetID] != nil { self.breaks("PUBREL \(ack.packetID) again on one connection") }
             self.owed[ack.packetID] = .complete
             return
@@ -342,7 +343,8 @@ final class FuzzClient {
 
     func check(backlogMax: Int) {
         self.receive()
-        // The broker may treat an acknowledgement that it has not read yet as one for a message that it sends first.
+        // While the broker is not reading, it may send a message and then match an earlier, unread acknowledgement to
+        // it. Guessed identifiers are therefore kept until the broker reads again.
         if !self.connection.isStalled, self.connection.core.phase != .connecting { self.guessed = [] }
         if self.connection.backlog > backlogMax { self.breaks("\(self.connection.backlog) bytes wait for it") }
         guard self.isOpen else {

@@ -56,7 +56,7 @@ struct FuzzOrder {
     }
 
     private var last: [Stream: UInt32] = [:]
-    /// Messages that had a predecessor.
+    /// The number of messages that were compared with an earlier message of their stream.
     private(set) var compared = 0
 
     mutating func isValid(_ publish: Publish, _ topic: String) -> Bool {

@@ -8,7 +8,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// A connection that sends and collects bytes, nothing else.
+/// A connection that only sends and collects raw bytes.
 final class TestWire: Sendable {
     private struct Events {
         var bytes: [UInt8] = []
