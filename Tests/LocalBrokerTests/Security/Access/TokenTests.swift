@@ -192,7 +192,7 @@ struct TokenTests {
     func webKeySecret() async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
-            // This key encodes the same secret without base64 padding.
+            // The key is the secret that signs the test tokens, in base64 without padding.
             let key = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"
             configuration.secretFile = try files.write("secret", #"{"kty":"oct","alg":"HS256","k":"\#(key)"}"#)
             let keys = try JWTKeySet(configuration)
