@@ -61,7 +61,7 @@ extension MQTTClient {
 
     /// Waits until all enqueued messages are acknowledged or the client ends.
     ///
-    /// - Throws: `timeout` if none is acknowledged for `responseSeconds`.
+    /// - Throws: `timeout` if no message is acknowledged for `responseSeconds`.
     package func drain() async throws {
         var smallest: Int = .max
         var deadline: NIODeadline = .distantFuture

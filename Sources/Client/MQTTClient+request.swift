@@ -92,7 +92,7 @@ final class OpenRequests: Sendable {
             return (opening.futureResult, true)
         }
         if isFirst {
-            // Reads for as long as the client runs.
+            // The task reads responses for as long as the client runs.
             Task { await self.read(client, opening) }
         } else {
             opening.succeed()

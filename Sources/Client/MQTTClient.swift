@@ -26,7 +26,7 @@ public final class MQTTClient: Service, Sendable {
     let statisticsBox = StatisticsBox()
     private let hasRun = Atomic(false)
     let requests: OpenRequests
-    /// The number of the last subscription's reader.
+    /// The reader number that was last assigned to a subscription.
     let lastReader = Atomic(0)
 
     /// Creates a client. It does not connect until you call `run()`.

@@ -157,7 +157,7 @@ package actor BridgeService {
         }
     }
 
-    /// Has the bridges with a `health-topic` send the first of these payloads that fits.
+    /// Makes each bridge that has a `health-topic` send the first of these payloads that fits its limits.
     package func setHealth(_ payloads: [[UInt8]]) {
         self.health = payloads
         for bridge in self.bridges.values { bridge.runner?.setHealth(payloads) }

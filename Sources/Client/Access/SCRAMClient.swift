@@ -3,7 +3,7 @@ import Support
 
 /// The client's side of one SCRAM-SHA-256 exchange (RFC 5802, RFC 7677), without channel binding.
 ///
-/// A pure value: the nonce is passed in.
+/// The type has no source of randomness; the caller supplies the nonce.
 struct SCRAMClient {
     struct Failure: Error, CustomStringConvertible {
         let description: String
@@ -15,12 +15,12 @@ struct SCRAMClient {
 
     /// Fewer iterations are insecure, and more would let a server keep the client busy.
     private static let iterationsRange = 4096...10_000_000
-    /// `n,,` in base64: the client offers no channel binding.
+    /// The GS2 header, which says that the client offers no channel binding.
     private static let header = "n,,"
 
     private let password: [UInt8]
     private let nonce: String
-    /// `client-first-message-bare`
+    /// The first message without its header: `client-first-message-bare` in RFC 5802.
     private let first: String
     /// The signature that the server must send to prove that it knows the password.
     private var serverSignature: [UInt8]?

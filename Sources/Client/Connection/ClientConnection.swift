@@ -202,13 +202,12 @@ final class ClientConnection: ChannelInboundHandler {
         self.close(DisconnectCause("the server violated the MQTT protocol: \(error)"))
     }
 
-    /// Reads CONNACK.
     private func readConnAck() throws(ProtocolError) {
         let buffer = self.buffer
         let span = buffer.readableBytesSpan
         guard let frame = try FrameScanner.next(in: span, from: 0, maximumPacketSize: 128 * 1024) else { return }
         var version = self.connect.version
-        // A server that knows only MQTT 3 responds in its own form, which is two bytes long.
+        // A server that supports only MQTT 3 responds with an MQTT 3 CONNACK, whose body is two bytes long.
         if version == .v5, frame.type == .connAck, frame.end - frame.bodyStart == 2 { version = .v311 }
         let packet = try PacketDecoder.decode(frame, in: span, version: version, from: .server)
         self.buffer.moveReaderIndex(forwardBy: frame.end)

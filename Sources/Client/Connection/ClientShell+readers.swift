@@ -123,8 +123,8 @@ extension ClientShell {
         for incoming in feed.append(&items) { self.session.finish(incoming) }
     }
 
-    /// Drops the QoS 1 strays of earlier connections, which a resumed session redelivers. QoS 2 strays are kept,
-    /// because their redeliveries are discarded as duplicates.
+    /// Drops the unclaimed QoS 1 messages of earlier connections, which a resumed session redelivers. QoS 2 messages
+    /// are kept, because their redeliveries are discarded as duplicates.
     func dropRedeliveredUnclaimed(hasSession: Bool) {
         let first = self.session.incomingMessages.first
         self.unclaimedMessages.removeAll { held in
@@ -133,8 +133,8 @@ extension ClientShell {
         }
     }
 
-    /// Handles the strays whose deadline has passed. They go to the reader of unclaimed messages, or else are
-    /// acknowledged and dropped.
+    /// Passes the unclaimed messages whose deadline has passed to the reader of `unclaimed`. If there is no such
+    /// reader, they are acknowledged and dropped.
     func expireUnclaimed(_ now: NIODeadline) {
         let ended = self.unclaimedMessages.filter { $0.deadline.map { $0 <= now } ?? false }
         guard !ended.isEmpty else { return }

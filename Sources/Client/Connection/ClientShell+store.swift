@@ -1,7 +1,7 @@
 import Logging
 import NIOCore
 
-/// A queue on disk.
+/// Connects the client to its on-disk queue.
 extension ClientShell {
     /// Restores the state that an earlier process stored. Must be called before the first connection.
     func beginStore(_ files: QueueFiles, _ contents: QueueContents) {

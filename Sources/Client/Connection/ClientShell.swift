@@ -24,7 +24,6 @@ final class ClientShell {
     var subscribing: [Int: @Sendable (Result<Void, MQTTError>) -> Void] = [:]
     /// Receives the messages that match no active subscription.
     let unclaimed: MessageFeed
-    /// Messages without a reader.
     var unclaimedMessages: [UnclaimedMessage] = []
     /// Where other members of the server's cluster serve clients, by the names of their listeners.
     var members: [String: String] = [:]

@@ -5,15 +5,16 @@ import NIOSSL
 /// The settings of the layers below MQTT, with the TLS files loaded. Used by clients and bridges.
 package struct ClientTransport: Sendable {
     let tls: ClientTLS
-    /// Nil if no server needs one.
+    /// Nil if no server uses TLS.
     let tlsContext: NIOSSLContext?
-    /// Applies once to the TCP connection, and once to all handshakes on it.
+    /// The time limit for the TCP connection. All handshakes on that connection then share a second limit of this
+    /// length.
     let timeout: TimeAmount
     /// If set, sockets are opened to the proxy, and the caller resolves its address instead of the server's.
     package var proxy: HTTPProxy?
     private let localAddress: String?
 
-    /// Reads the TLS files, and so blocks, if one of the servers needs them.
+    /// Blocks to read the TLS files if one of the servers uses TLS.
     package init(
         for servers: [ServerAddress],
         tls: ClientTLS,

@@ -9,7 +9,7 @@ final class ConnectionAttempt: TransportDelegate {
     private let login: (any EnhancedLogin)?
     private let transport: TransportAttempt
     private let ended: EventLoopPromise<DisconnectCause>
-    /// Reports its own end.
+    /// Once the connection exists, it completes `ended` itself.
     private var connection: ClientConnection?
 
     init(

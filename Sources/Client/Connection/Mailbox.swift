@@ -62,7 +62,7 @@ final class Mailbox: Sendable {
         return isOpen
     }
 
-    /// Whether more may be posted.
+    /// Whether the queue has room for more messages.
     var hasRoom: Bool { self.state.withLock { self.hasRoom($0) } }
 
     private func hasRoom(_ state: borrowing State) -> Bool {

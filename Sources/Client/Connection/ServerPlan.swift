@@ -45,7 +45,7 @@ struct ServerPlan {
         return (server, pause)
     }
 
-    /// The next attempt is for the same server.
+    /// Makes `server` the target of the next attempt.
     mutating func retry(_ server: ServerAddress) {
         self.named.append(server)
     }

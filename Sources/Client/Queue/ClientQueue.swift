@@ -72,7 +72,7 @@ struct ClientQueue: OutgoingQueue {
         if self.log != nil { self.log?.dropped(message) }
     }
 
-    /// Remembers which QoS 2 messages of the server are finished.
+    /// Logs changes to the set of incoming QoS 2 messages that readers have finished.
     mutating func remember(_ changes: [FinishedIdentifiers.Change]) {
         if self.log != nil { self.log?.remember(changes) }
     }

@@ -15,11 +15,11 @@ struct QueueContents {
         var firstMessage: UInt64
     }
 
-    /// Not sent yet, the oldest first.
+    /// The messages that were not sent yet, oldest first.
     var waiting: [OutgoingMessage] = []
-    /// Sent and not acknowledged, in the order in which they were sent.
+    /// The unacknowledged messages, in the order in which they were sent.
     var inFlight: [InFlight] = []
-    /// The server's QoS 2 messages that are finished.
+    /// The packet identifiers of the incoming QoS 2 messages that readers have finished.
     var finished: Set<UInt16> = []
     var lastNumber: UInt64 = 0
     var files: [File] = []
@@ -28,7 +28,6 @@ struct QueueContents {
     /// See `QueueLog`.
     let clockOffset: Int64
 
-    /// Creates empty contents.
     init(clockOffset: Int64 = 0) {
         self.clockOffset = clockOffset
     }
@@ -56,8 +55,8 @@ struct QueueContents {
 
     // MARK: Reading
 
-    /// - Parameter files: the oldest first.
-    /// - Throws: an error if they belong to another client, or were written by a later release.
+    /// - Parameter files: the queue's files, oldest first.
+    /// - Throws: an error if the files belong to another client, or were written by a later release.
     init(
         _ files: [(number: UInt64, bytes: ByteBuffer)],
         clientID: String,

@@ -18,7 +18,7 @@ import Darwin
 /// The files of a queue, in their own directory. The methods block, so they must not run on an event loop.
 final class QueueFiles: Sendable {
     private struct State {
-        /// Open and locked for as long as the queue is used.
+        /// The directory's file descriptor, which stays open and locked while the queue is in use.
         var lock: Int32
         var file: UInt64 = 0
         var descriptor: Int32 = -1

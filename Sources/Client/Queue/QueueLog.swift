@@ -18,17 +18,17 @@ struct QueueLog {
 
     /// The kinds of entries. The raw values are stored on disk.
     enum Entry: UInt8 {
-        /// Version of the format, the client's identifier.
+        /// Holds the format version and the client identifier.
         case header = 0
-        /// Number, milliseconds since 1970 at which it expires or 0, the PUBLISH packet.
+        /// Holds the message number, the expiry time in milliseconds since 1970 (0 for none) and the PUBLISH packet.
         case message = 1
-        /// Number, packet identifier.
+        /// Holds the message number and the packet identifier under which the message was sent.
         case sent = 2
-        /// Packet identifier.
+        /// Holds the packet identifier for which the server has sent PUBREC.
         case released = 3
-        /// Number.
+        /// Holds the number of a message that is no longer needed.
         case settled = 4
-        /// Packet identifiers of QoS 2 messages from the server.
+        /// This entry and the next two record the changes of `FinishedIdentifiers`.
         case finished = 5
         case forgotten = 6
         case allForgotten = 7
@@ -40,9 +40,9 @@ struct QueueLog {
 
     private struct File {
         var number: UInt64
-        /// The number of the first message that can be in it.
+        /// The lowest message number that the file can contain.
         var firstMessage: UInt64
-        /// How many of its messages are needed.
+        /// The number of messages in the file that are still needed.
         var count = 0
     }
 
@@ -62,10 +62,11 @@ struct QueueLog {
     private var lastNumber: UInt64
     private var sent: [UInt16: Sent] = [:]
     private var finished: Set<UInt16> = []
-    /// Begins with space for the batch's header.
+    /// The batch being built. It begins with space for its header.
     private var batch = ByteBuffer()
 
-    /// - Parameter contents: what an earlier process has left. Its files stay as they are; the first batch begins a new one.
+    /// - Parameter contents: the state that an earlier process left. Its files are not modified; the first batch begins
+    ///   a new file.
     init(clientID: String, _ contents: QueueContents = QueueContents(), fileBytesMax: Int = Self.fileBytesMax) {
         self.clientID = clientID
         self.clockOffset = contents.clockOffset
@@ -83,7 +84,7 @@ struct QueueLog {
 
     // MARK: Entries
 
-    /// Gives the message its number.
+    /// Assigns the message its sequence number, and logs it.
     mutating func append(_ message: inout OutgoingMessage) {
         self.begin()
         self.lastNumber += 1

@@ -23,7 +23,7 @@ final class QueueStore {
         self.logger = logger
     }
 
-    /// - Parameter whenDone: is called when the batch is on the disk. Until then no other may be written.
+    /// - Parameter whenDone: called when the batch is on disk. No other batch may be written until then.
     func write(_ batch: QueueLog.Batch, whenDone: @escaping () -> Void) {
         self.isWriting = true
         let waiters = self.takeWaiters()

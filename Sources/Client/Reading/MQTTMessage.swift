@@ -15,7 +15,7 @@ public struct MQTTMessage: Sendable {
         self.message = item.message
     }
 
-    /// 0 at QoS 0.
+    /// The packet identifier, or 0 at QoS 0.
     package var packetID: UInt16 { self.pendingAck?.incoming.packetID ?? 0 }
 
     public subscript<Value>(dynamicMember member: KeyPath<Message, Value>) -> Value { self.message[keyPath: member] }

@@ -10,7 +10,7 @@ struct MessageBatches {
     /// The number of messages appended to the last batch.
     private var lastCount = 0
     private(set) var count = 0
-    /// How many of them are QoS 0.
+    /// The number of QoS 0 messages in the list.
     private(set) var countQoS0 = 0
 
     var isEmpty: Bool { self.count == 0 }

@@ -53,7 +53,7 @@ final class MessageFeed: Sendable {
 
     // MARK: The event loop
 
-    /// Takes all items.
+    /// Moves all of `items` into the feed.
     ///
     /// - Returns: the messages that are to be acknowledged immediately.
     func append(_ items: inout MessageBatches) -> [IncomingMessage] {
@@ -78,7 +78,7 @@ final class MessageFeed: Sendable {
 
     /// The client is connected again.
     ///
-    /// - Parameter first: arrivals with lower numbers belong to earlier connections.
+    /// - Parameter first: the first `IncomingMessage.number` of the new connection.
     func onConnected(hasSession: Bool, first: UInt64) {
         self.state.withLock { state in
             if hasSession {
@@ -116,7 +116,7 @@ final class MessageFeed: Sendable {
 
     // MARK: The reader
 
-    /// The reader is done with the message that it has.
+    /// Finishes the message that the reader is processing, so that it can be acknowledged.
     func finishCurrent() {
         guard let incoming = self.state.withLock({ $0.current.take()?.incoming }) else { return }
         _ = self.client.post(.finish(incoming, .success, nil))
@@ -174,7 +174,7 @@ final class MessageFeed: Sendable {
 /// The messages that a reader has taken from its feed but not yet consumed.
 struct ReadyMessages {
     var items = ShrinkingDeque<MessageFeed.Item>()
-    /// The session was lost before the first one.
+    /// Whether the server lost the session before the first of these messages.
     var followsGap = false
 
     var isEmpty: Bool { self.items.isEmpty }

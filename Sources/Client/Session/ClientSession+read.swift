@@ -144,8 +144,8 @@ extension ClientSession {
         return true
     }
 
-    /// - Returns: a copy of a large payload. A small one goes to the `PayloadPage`, which later replaces the empty
-    ///   result.
+    /// - Returns: a copy of a large payload. A small payload goes to the `PayloadPage`, and the result is an empty
+    ///   placeholder that the page replaces later.
     private mutating func keep(_ payload: UnsafeRawBufferPointer) -> ByteBuffer {
         guard PayloadPage.takes(payload.count) else { return ByteBuffer(bytes: payload) }
         if !self.payloads.add(payload, of: self.received.items.count) {
@@ -182,7 +182,7 @@ extension ClientSession {
         return route
     }
 
-    /// Readers have come or gone.
+    /// Call it after adding or removing a reader. Clears the cached route and sends the resulting requests.
     mutating func onReadersChanged() {
         self.lastRoute = nil
         self.sendRequests()
@@ -190,7 +190,7 @@ extension ClientSession {
 
     /// A reader has finished a message.
     ///
-    /// - Returns: false if its connection is gone and the server will send it again.
+    /// - Returns: false if the message's connection has closed, so that the server will redeliver the message.
     @discardableResult
     mutating func finish(_ incoming: IncomingMessage, reason: ReasonCode = .success) -> Bool {
         self.incomingMessages.finish(incoming, reason: reason)

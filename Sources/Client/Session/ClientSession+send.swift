@@ -54,7 +54,7 @@ extension ClientSession {
         }
         // The server may already have the message, so a failure here does not mean that it was not delivered.
         if qos == .exactlyOnce, entry.isInSession {
-            // Until PUBREL, such a server would discard any later message with this identifier as a duplicate.
+            // A server that has the message discards later ones with this identifier as duplicates until PUBREL.
             self.inFlight.abandon(entry.packetID)?.settle(.failed(error))
             queue.released(packetID: entry.packetID)
             ShortPackets.write(.pubRel, packetID: entry.packetID, version: negotiated.version, into: &self.output)
@@ -64,7 +64,7 @@ extension ClientSession {
         }
     }
 
-    /// - Returns: why the message cannot be sent.
+    /// - Returns: the error if the message cannot be sent, or nil if it was written to `output`.
     private mutating func encode(
         _ outgoing: OutgoingMessage,
         _ qos: QoS,
@@ -81,7 +81,7 @@ extension ClientSession {
             guard deadline > now else {
                 return MQTTError(.expired, "the message for \(outgoing.message.topic) has expired")
             }
-            // Rounded up: 0 would mean that it has expired.
+            // Round up, because an interval of 0 would mean that the message has expired.
             header.messageExpiryInterval = UInt32((deadline - now).nanoseconds / 1_000_000_000 + 1)
         }
         if outgoing.message.retain, !negotiated.canRetain {

@@ -12,7 +12,7 @@ struct ClientSession {
         var items = MessageBatches()
         /// Runs of consecutive messages that have the same readers.
         var receivers: [(readers: [Int], count: Int)] = []
-        /// The last message is for the readers of `lastRoute`, all of them.
+        /// Whether the last message went to all readers of `lastRoute`.
         var followsLastRoute = false
 
         var isEmpty: Bool { self.items.isEmpty }
@@ -26,7 +26,7 @@ struct ClientSession {
             }
         }
 
-        /// Adds one for the same readers as the last one.
+        /// Appends a message that has the same readers as the previous message.
         mutating func appendToLast(_ item: consuming MessageFeed.Item) {
             self.items.append(item)
             self.receivers[self.receivers.count - 1].count += 1
@@ -45,7 +45,7 @@ struct ClientSession {
 
     /// Bytes for the server, which are written at the end of the event loop's turn.
     var output = ByteBuffer()
-    /// For readers, in order.
+    /// The messages to pass to readers, in order of arrival.
     var received = Received()
     var payloads = PayloadPage()
     /// Received packets that the connection handles: DISCONNECT and AUTH.
@@ -120,7 +120,7 @@ struct ClientSession {
                 try packet.encode(into: &self.output, version: negotiated.version)
                 self.requests.insert(packetID)
             } catch {
-                // Filters are checked before they come here.
+                // Not expected, because filters are validated before they reach the session.
                 if case .subscribe(let request) = packet {
                     let reasons = request.subscriptions.map { _ in error.reason }
                     _ = self.subscriptions.onSubAck(SubAck(packetID: packetID, reasons: reasons))

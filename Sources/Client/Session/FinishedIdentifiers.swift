@@ -22,7 +22,7 @@ struct FinishedIdentifiers {
         if self.identifiers.insert(packetID).inserted { self.changes?.append(.finished(packetID)) }
     }
 
-    /// - Returns: whether it was there.
+    /// - Returns: whether the set contained the identifier.
     mutating func remove(_ packetID: UInt16) -> Bool {
         guard self.identifiers.remove(packetID) != nil else { return false }
         self.changes?.append(.forgotten(packetID))

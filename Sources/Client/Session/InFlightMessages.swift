@@ -7,11 +7,11 @@ struct InFlightMessages {
         var message: OutgoingMessage
         /// The client has sent PUBREL, in response to PUBREC or because it cannot send the message again.
         var isReleased = false
-        /// Whether it was sent on the present connection.
+        /// Whether the message was sent on the current connection.
         var isSent = true
         /// The exchange is complete. The entry stays until all earlier ones are complete too.
         var isSettled = false
-        /// Whether it was sent in the session that the server has now.
+        /// Whether the message was sent in the server's current session.
         var isInSession: Bool = true
     }
 
@@ -21,9 +21,9 @@ struct InFlightMessages {
     /// The index of the first entry that was not sent on the current connection.
     private var nextToRepeat = 0
     private var lastPacketID: UInt16 = 0
-    /// Whether the entries' identifiers, followed by `lastPacketID`, ascend from the oldest entry's. They do not if they
-    /// have wrapped around while that message was in flight. Until they do again, lookups search all entries, and
-    /// settled entries are removed at once to keep that search short.
+    /// Whether the entries' identifiers, followed by `lastPacketID`, are in ascending order from the oldest entry's.
+    /// The order breaks if the identifiers wrap around while the oldest message is in flight. Until it is restored,
+    /// lookups search all entries, and settled entries are removed at once to keep that search short.
     private var isInSequence: Bool = true
 
     var isEmpty: Bool { self.entries.isEmpty }
@@ -124,7 +124,7 @@ struct InFlightMessages {
         }
     }
 
-    /// The next one to be sent again, as it was before this call.
+    /// Marks the next entry to retransmit as sent, and returns its state from before that change.
     mutating func nextRepeated() -> Entry? {
         while self.nextToRepeat < self.entries.count {
             let offset = self.nextToRepeat

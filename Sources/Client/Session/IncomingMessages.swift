@@ -15,7 +15,7 @@ struct IncomingMessages {
     private struct Entry {
         var packetID: UInt16
         var qos: QoS
-        /// How many readers have not finished it.
+        /// The number of readers that have not finished the message.
         var readers: Int
         var reason = ReasonCode.success
     }
@@ -24,13 +24,13 @@ struct IncomingMessages {
     private struct CarriedOver {
         var number: UInt64
         var readers: Int
-        /// The number of its redelivery, whose entry waits to be acknowledged.
+        /// The sequence number of the message's redelivery, whose entry waits to be acknowledged.
         var redelivery: UInt64?
     }
 
     /// The unacknowledged messages of the current connection.
     private var entries = ShrinkingDeque<Entry>()
-    /// The number of the first of them.
+    /// The sequence number of the first element of `entries`.
     private(set) var first: UInt64 = 1
     private var carriedOver: [UInt16: CarriedOver] = [:]
     /// The identifiers of finished QoS 2 messages.
@@ -61,7 +61,7 @@ struct IncomingMessages {
 
     /// A reader has finished a message.
     ///
-    /// - Returns: false if its connection is gone and the server will send it again.
+    /// - Returns: false if the message's connection has closed, so that the server will redeliver the message.
     mutating func finish(_ incoming: IncomingMessage, reason: ReasonCode) -> Bool {
         if self.finishEntry(incoming.number, reason) { return true }
         guard incoming.qos == .exactlyOnce, var carriedOver = self.carriedOver[incoming.packetID],
@@ -99,7 +99,7 @@ struct IncomingMessages {
 
     /// Handles a PUBREL, which frees the identifier of a QoS 2 message.
     ///
-    /// - Returns: whether it was known.
+    /// - Returns: whether the identifier was known.
     mutating func release(packetID: UInt16) -> Bool {
         self.finished.remove(packetID)
     }

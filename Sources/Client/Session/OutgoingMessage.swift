@@ -4,11 +4,11 @@ package import Protocol
 /// A message that is queued for the server or in flight to it.
 package struct OutgoingMessage: Sendable {
     package var message: Message
-    /// When it expires; nil for never.
+    /// When the message expires; nil if it never does.
     package var deadline: NIODeadline?
-    /// Is notified of the outcome.
+    /// Receives the outcome of the delivery.
     package var receipt: (any DeliveryReceipt)?
-    /// Its sequence number in a queue on disk; 0 if it is not stored.
+    /// The message's sequence number in an on-disk queue; 0 if it is not stored.
     var number: UInt64 = 0
 
     package init(_ message: Message, deadline: NIODeadline? = nil, receipt: (any DeliveryReceipt)? = nil) {
@@ -17,17 +17,17 @@ package struct OutgoingMessage: Sendable {
         self.receipt = receipt
     }
 
-    /// Its approximate size in memory.
+    /// The message's approximate size in memory.
     var bytes: Int { self.message.topic.utf8.count + self.message.payload.readableBytes + 64 }
 }
 
-/// What became of a message.
+/// The result of sending a message.
 package enum DeliveryOutcome: Sendable {
-    /// The server has acknowledged it, or it was sent at QoS 0. The properties are nil if there were none.
+    /// The server acknowledged the message, or it was sent at QoS 0. The properties are nil if there were none.
     case delivered(ReasonCode, Properties?)
-    /// The server refuses it.
+    /// The server responded with an error reason code.
     case refused(ReasonCode, Properties)
-    /// It was never accepted by the server.
+    /// The client gave up on the message without an acknowledgement from the server.
     case failed(MQTTError)
 }
 

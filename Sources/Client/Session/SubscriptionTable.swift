@@ -99,7 +99,7 @@ struct SubscriptionTable {
     enum Progress: Equatable {
         case isWaiting
         case isGranted
-        /// One of the filters that were refused.
+        /// The server refused this filter, and possibly others.
         case isRefused(filter: String, ReasonCode)
     }
 
@@ -129,7 +129,7 @@ struct SubscriptionTable {
     mutating func nextRequest(packetID: UInt16, negotiated: NegotiatedSettings, countMax: Int) -> Subscribe? {
         var packet = Subscribe(packetID: packetID, subscriptions: [])
         var identifier: UInt32?
-        // Fixed header, packet identifier, properties.
+        // Allow for the fixed header, the packet identifier and the properties.
         var bytes = 16
         for key in self.order {
             guard let entry = self.entries[key], entry.state == .wanted else { continue }

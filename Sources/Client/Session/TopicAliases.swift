@@ -10,7 +10,7 @@ import Darwin
 struct TopicAliases {
     /// The property takes three bytes, and can add one each to the Property Length and the Remaining Length.
     static let overheadBytesMax: Int = 5
-    /// An alias saves almost nothing on a shorter topic.
+    /// The shortest topic that gets an alias. An alias saves almost nothing on shorter ones.
     private static let topicBytesMin = 8
     /// Bounds the memory for aliases, even if the server allows more.
     private static let countMax = 256
@@ -18,7 +18,7 @@ struct TopicAliases {
     private let maximum: Int
     /// Keyed by the topic's bytes, because Swift equates strings that MQTT distinguishes.
     private var numbers: [[UInt8]: UInt16] = [:]
-    /// The last topic and its number, as most repeated topics follow one another.
+    /// Caches the last topic and its alias, because consecutive messages often have the same topic.
     private var lastTopic: [UInt8] = []
     private var lastNumber: UInt16 = 0
 

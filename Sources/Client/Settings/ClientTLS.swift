@@ -76,7 +76,7 @@ public struct ClientTLS: Hashable, Sendable {
     }
 
     private static func isDirectory(_ path: String) -> Bool {
-        // The dot makes the system follow a symbolic link.
+        // Appending "/." makes the system follow a symbolic link.
         !path.isEmpty && FileFacts("\(path)/.")?.kind == .directory
     }
 

@@ -40,7 +40,7 @@ struct BroadcastQueue: Sendable {
         var order: Order
     }
 
-    /// Beyond this many, the last one in the queue is dropped.
+    /// When this many broadcasts are queued, a new one displaces the last in the queue.
     private let countMax: Int
     private var broadcasts: [Broadcast] = []
     /// The sort key of each broadcast, for finding it by binary search. In a large cluster, hundreds are queued and
@@ -77,7 +77,7 @@ struct BroadcastQueue: Sendable {
     ///
     /// - Parameters:
     ///   - budget: The bytes left in the packet. Each message costs its size plus two bytes for its length.
-    ///   - countMax: Parts left in the compound.
+    ///   - countMax: The number of parts left in the compound message.
     ///   - transmissionsMax: A broadcast that was sent this often is dropped from the queue.
     mutating func take(budget: Int, countMax: Int, transmissionsMax: Int) -> [[UInt8]] {
         var left = budget

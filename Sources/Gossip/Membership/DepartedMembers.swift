@@ -30,7 +30,7 @@ struct DepartedMembers: Sendable {
     private static let probesPerRoundMax = 4
     private static let roundsPerStream = 10
 
-    /// In order of departure.
+    /// The departed members, in order of departure.
     private(set) var all: [DepartedMember] = []
     private(set) var nextRound = NIODeadline.distantFuture
     private let interval: TimeAmount

@@ -22,7 +22,7 @@ struct StreamID: Hashable, Sendable {
 
 /// An event for the log. The core has no logger.
 enum Notice: Equatable, Sendable {
-    /// One attempt has failed.
+    /// One attempt to reach a seed has failed.
     case seedFailed(seed: Int, reason: String)
     /// `isPersistent` is false while the seed may still be starting.
     case seedUnresponsive(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)

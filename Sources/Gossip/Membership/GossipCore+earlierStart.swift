@@ -19,7 +19,7 @@ extension GossipCore {
     /// Looks for an earlier run of this node in another node's table. Call this before merging the table and
     /// responding, so that the response announces this node's return.
     ///
-    /// - Returns: Whether there was one.
+    /// - Returns: Whether the table describes an earlier run.
     mutating func detectEarlierStart(_ exchange: PushPull) -> Bool {
         guard self.phase == .running, !self.isOwnTable(exchange),
             let own = exchange.entries.first(where: { $0.alive.node == self.name }),
@@ -29,7 +29,7 @@ extension GossipCore {
         // Once other members know this run, the entry may describe it.
         guard !self.hasMergedPeerState || earlier.bootEpoch != self.bootEpoch else { return false }
         let address = NodeAddress(bytes: own.alive.address, port: own.alive.port)
-        // At another address it may be another node with the same name.
+        // A live entry with a different address may describe another node with the same name.
         guard state == .left || state == .dead || address == self.settings.address else { return false }
         self.supersede(earlier)
         return true

@@ -65,7 +65,7 @@ extension GossipCore {
     /// Sends messages, and piggybacks as many queued broadcasts as fit. Only members receive broadcasts, because a
     /// response to anyone else must not be larger than the request.
     ///
-    /// - Parameter peer: The member at that address; nil if it is not known to be one, and then no CRC is sent.
+    /// - Parameter peer: The member at that address, or nil if no member is known there, in which case no CRC is sent.
     mutating func send(_ parts: [[UInt8]], to address: NodeAddress, peer: Peer?) {
         var parts = parts
         if peer != nil, !self.isSmallCluster, !self.queue.isEmpty {

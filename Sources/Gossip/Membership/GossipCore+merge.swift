@@ -82,7 +82,7 @@ extension GossipCore {
             }
             return self.replace(known, by: claim)
         }
-        // At the highest incarnation a member cannot refute with a higher one, so the same one is enough.
+        // At the highest incarnation a member cannot announce a higher one, so an equal incarnation refutes.
         let refutesAtMax = claim.incarnation == Self.incarnationMax && (known.state == .suspect || known.state == .dead)
         guard claim.incarnation > known.incarnation || refutesAtMax && claim.incarnation == known.incarnation else {
             return
@@ -150,7 +150,7 @@ extension GossipCore {
 
     /// Reports two nodes with the same name. Reports are rate-limited, since both nodes keep sending until one yields.
     ///
-    /// - Returns: whether it was reported now.
+    /// - Returns: whether this call reported the conflict.
     @discardableResult
     mutating func emitConflict(_ name: String, holder: NodeAddress, claimant: NodeAddress) -> Bool {
         let now = self.now

@@ -3,7 +3,7 @@ internal import NIOCore
 /// A process that claims the name of a live member from another address.
 struct NameClaimant: Sendable {
     enum State: Sendable {
-        /// Its incarnation is too low to replace the member.
+        /// The claimant's incarnation is too low to replace the member.
         case outranked
         /// The member is being asked whether it still runs.
         case checking
@@ -23,7 +23,7 @@ extension GossipCore {
 
     // MARK: Another member's name
 
-    /// The member keeps its name for as long as it responds.
+    /// Handles a process that claims a live member's name. The member keeps its name for as long as it responds.
     mutating func onClaim(_ claim: Peer, against holder: Peer, isNewer: Bool) {
         var claimant = NameClaimant(claim: claim, holderEpoch: holder.bootEpoch)
         if let known = self.claimants[holder.name], known.holderEpoch == holder.bootEpoch {
@@ -75,7 +75,8 @@ extension GossipCore {
 
     /// Looks for another holder of this node's name in a member list.
     ///
-    /// - Returns: whether there is one. The list may then be that of another cluster, and must not be merged.
+    /// - Returns: whether another holder was found. The list may then belong to another cluster, and must not be
+    ///   merged.
     mutating func findsRival(in exchange: PushPull) -> Bool {
         guard let sender = exchange.entries.first?.alive else { return false }
         let isFromPeer = self.peers[sender.node] != nil && !self.hasSameName(sender)

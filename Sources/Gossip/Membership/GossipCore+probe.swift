@@ -4,7 +4,7 @@ internal import NIOCore
 struct Probe: Sendable {
     let target: String
     private(set) var sentAt: NIODeadline
-    /// When indirect pings go out; nil once they have.
+    /// When the indirect pings are due; nil once they have been sent.
     var indirectAt: NIODeadline?
     private(set) var deadline: NIODeadline
     var nacksExpected = 0
@@ -261,7 +261,7 @@ extension GossipCore {
     /// - Parameter count: `Int.max` for all of them.
     mutating func randomPeers(_ count: Int, where isWanted: (Peer) -> Bool) -> [Peer] {
         let names = self.probeList.names
-        // A few of many are found by drawing names, without a walk through the whole table.
+        // To choose a few peers from many, draw random names instead of scanning the whole table.
         if count <= names.count / 8 {
             var chosen: [Peer] = []
             for _ in 0..<(4 * count) where chosen.count < count {

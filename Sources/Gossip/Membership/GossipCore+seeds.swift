@@ -2,11 +2,11 @@ internal import NIOCore
 
 /// The state of a configured host through which this node joins the cluster.
 struct Seed: Sendable {
-    /// When it is looked up again; nil while it is being tried.
+    /// When the seed is next resolved; nil while an attempt is in progress.
     var nextAttempt: NIODeadline?
-    /// Failures in a row.
+    /// The number of consecutive failed attempts.
     var failures = 0
-    /// Streams that are open to its addresses.
+    /// The number of open streams to the seed's addresses.
     var inFlight = 0
     var hasResponded = false
     /// One of the addresses responded in this attempt.
@@ -33,7 +33,7 @@ extension GossipCore {
     /// The time between two notices about one seed, for a node without peers and for a cluster member.
     private static let noticeInterval = TimeAmount.seconds(60)
     private static let noticeIntervalInCluster = TimeAmount.hours(1)
-    /// Addresses of one name that are tried at a time.
+    /// The maximum number of a seed's addresses that one attempt tries.
     private static let addressesMax = 64
     private static let ownAddressesMax = 64
 
@@ -60,7 +60,8 @@ extension GossipCore {
         return self.seeds.indices.filter { self.seeds[$0].failures > 0 }
     }
 
-    /// A connection attempt to a host that is off must not keep this node from noticing its replacement.
+    /// A shorter timeout for a seed that may have failed, or nil for the default. A connection attempt to a host that
+    /// is off must not keep this node from noticing the host's replacement.
     func timeout(forSeed index: Int?) -> TimeAmount? {
         guard let index, self.hasCluster, self.seeds[index].failures > 0 || self.now < self.seedsWatchedUntil else {
             return nil

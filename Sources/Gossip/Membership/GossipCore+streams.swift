@@ -11,8 +11,8 @@ enum StreamPurpose: Equatable, Sendable {
     case ping(UInt32)
     /// A rejoin probe of a departed member.
     case rejoinProbe(String)
-    /// Checks whether the other holder of this node's name is alive. Carries the cluster's entry for it, and the join
-    /// to continue if it is not.
+    /// Checks whether the other holder of this node's name is alive. Carries the cluster's entry for that holder, and
+    /// the join to continue if the holder does not respond.
     case holder(NodeAddress, EarlierStart, isEstablished: Bool, then: Pending?)
     /// Checks whether a member is alive, because another process claims its name.
     case incumbent(String)
@@ -88,7 +88,7 @@ extension GossipCore {
             let isBack = self.detectEarlierStart(exchange)
             response = self.table(isJoin: exchange.isJoin)
             self.merge(exchange)
-            // For agents, as in `seedResponded`.
+            // The intent overrides a leave that Serf agents remember from before this node's restart.
             if isBack { self.broadcastIntent(.join) }
         case .ping(let ping):
             guard ping.target.isEmpty || ping.target == self.name else { break }

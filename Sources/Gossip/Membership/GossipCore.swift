@@ -43,7 +43,7 @@ internal import Support
 /// This type has no clock, socket or logger, so a simulation can replay it exactly. Every entry point takes the time,
 /// updates the state and returns directives for `GossipShell`. `nextDeadline` says when to call `onTimer`.
 struct GossipCore: Sendable {
-    /// What does not change while the node runs.
+    /// The settings that do not change while the node runs.
     struct Settings: Sendable {
         var name: String
         /// Where others reach this node.
@@ -150,13 +150,13 @@ struct GossipCore: Sendable {
     var lastStream: UInt64 = 0
     var seeds: [Seed]
     var hasReachedSeed: Bool = false
-    /// Until then, even seeds that respond are tried often.
+    /// Until this time, even seeds that respond are tried often. See `watchSeeds`.
     var seedsWatchedUntil: NIODeadline = .distantPast
     /// Whether another node's table has been merged, which means that other members know this run.
     var hasMergedPeerState = false
     /// Addresses of seeds that turned out to be this node itself.
     var ownAddresses: Set<NodeAddress> = []
-    /// Whether others may hear of this node. One with seeds first checks whether its name is taken.
+    /// Whether other members may learn of this node. A node with seeds first checks whether its name is taken.
     var isAnnounced: Bool
     /// The address of another holder of this node's name, while it is being checked.
     var conflictCheck: NodeAddress?
@@ -276,7 +276,7 @@ struct GossipCore: Sendable {
 
     /// Replaces this node's tags and tells everyone.
     ///
-    /// - Returns: nil, with nothing changed, if the tags do not fit the meta.
+    /// - Returns: nil, with nothing changed, if the encoded tags exceed `SerfTags.bytesMax`.
     mutating func setTags(_ tags: [String: String], now: NIODeadline) -> [Directive]? {
         self.now = now
         let meta = SerfTags.encode(tags, bootEpoch: self.bootEpoch)
@@ -396,7 +396,7 @@ struct GossipCore: Sendable {
         )
     }
 
-    /// Raises this node's incarnation above another one and tells everyone.
+    /// Raises this node's incarnation above `other` and broadcasts the new value.
     mutating func raiseIncarnation(above other: UInt32) {
         self.incarnation = min(max(self.incarnation, other), Self.incarnationMax - 1) + 1
         self.broadcast(.member(self.name), GossipMessage.alive(self.ownAlive).encoded())

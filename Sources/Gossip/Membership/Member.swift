@@ -12,18 +12,18 @@ package enum MemberState: UInt8, Sendable, Equatable, CaseIterable {
 /// One node of the cluster as this node sees it.
 package struct Member: Sendable, Equatable {
     package var name: String
-    /// An address literal.
+    /// The member's IP address.
     package var address: String
     package var port: Int
     package var state: MemberState
-    /// Raised by the member itself whenever it says something new about itself.
+    /// A version number that only the member itself raises, whenever it announces a change or refutes an accusation.
     package var incarnation: UInt32
     package var tags: [String: String]
     /// Identifies this run of the node, from the tag `epoch`. nil for members that are not Dunlin nodes, such as Serf
     /// agents.
     package var bootEpoch: UInt64?
     package var isLocal: Bool
-    /// The smoothed round trip of direct probes; nil before the first.
+    /// The smoothed round-trip time of direct probes; nil until the first one is acknowledged.
     package var roundTripMicroseconds: Int64?
 
     /// The tag that carries the boot epoch.

@@ -1,7 +1,7 @@
 /// The order in which members are probed: round robin over a shuffled list, so that the time between two probes of one
 /// member is bounded; new members come in at a random place.
 struct ProbeList: Sendable {
-    /// In an order that depends on nothing but the seed.
+    /// The members' names. Their order depends only on the random seed, so simulations replay exactly.
     private(set) var names: [String] = []
     private var position = 0
 

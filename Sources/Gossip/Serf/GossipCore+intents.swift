@@ -24,8 +24,8 @@ extension GossipCore {
         return true
     }
 
-    /// Intents about nodes that this one does not know are passed on too. Agents remember members for longer, and may
-    /// be told to forget them: `serf force-leave -prune`.
+    /// Intents about unknown nodes are forwarded too, because Serf agents remember members for longer and may be told
+    /// to forget them with `serf force-leave -prune`.
     private mutating func isNewForUnknownNode(_ intent: SerfIntent) -> Bool {
         guard !self.serf.intentsTaken.isExhausted(self.now) else {
             self.statistics.ignored += 1

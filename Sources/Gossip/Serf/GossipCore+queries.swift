@@ -1,7 +1,7 @@
 internal import NIOCore
 internal import Support
 
-/// Serf's queries and user events: those of others are passed on, and this node sends queries about keys.
+/// Forwards other members' Serf queries and user events, and sends this node's own key queries.
 extension GossipCore {
     /// The largest Serf message that fits into a packet of gossip. Agents may be configured to send larger ones.
     var serfBytesMax: Int {
@@ -17,7 +17,7 @@ extension GossipCore {
             case .queryResponse: self.onQueryResponse(try SerfQueryResponse(payload: payload))
             case .userEvent: try self.onUserEvent(payload)
             case .relay: self.onRelay(try SerfRelay(payload: payload))
-            // The first two are malformed intents; the others occur only inside other messages.
+            // A leave or join that gets here is a malformed intent. The others occur only inside other messages.
             case .leave, .join, .pushPull, .conflictResponse, .keyRequest, .keyResponse: self.statistics.ignored += 1
             }
         } catch {
@@ -108,7 +108,7 @@ extension GossipCore {
         query.payload = running.operation.payload
         let entry = SeenMessages.Entry(time: query.time, id: UInt64(query.id))
         running.sent.insert(entry)
-        // Counts as seen, since others pass it on to this node too.
+        // Mark the query as seen, because other members forward it to this node too.
         _ = self.serf.queries.insert(entry)
         return query
     }

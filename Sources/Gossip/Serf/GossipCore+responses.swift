@@ -96,7 +96,7 @@ extension GossipCore {
         if holder.isActive, holder.address != requester {
             self.emitConflict(name, holder: holder.address, claimant: requester)
         }
-        // A member knows only one of the two nodes. The other still receives a response, subject to a rate limit.
+        // Only one of the two nodes is a known member. The other still gets a response, subject to a rate limit.
         guard self.isTrusted(requester) || self.serf.nonMemberResponseLimit.take(self.now) else {
             self.statistics.unanswered += 1
             return

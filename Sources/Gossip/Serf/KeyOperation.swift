@@ -2,7 +2,7 @@
 package enum KeyOperation: Equatable, Sendable {
     case list
     case add(KeyRing.Key)
-    /// Makes it the primary key, the one that encrypts.
+    /// Makes the key the primary key, which is used for encryption.
     case use(KeyRing.Key)
     case remove(KeyRing.Key)
 
@@ -27,7 +27,7 @@ package enum KeyOperation: Equatable, Sendable {
         return writer.bytes
     }
 
-    /// - Returns: nil for a query of another name.
+    /// - Returns: nil if the query is not a key operation.
     /// - Throws: The reason that the request is invalid, as a message for the requester.
     init?(query: SerfQuery) throws(KeyRefusal) {
         let make: (KeyRing.Key) -> KeyOperation

@@ -1,8 +1,8 @@
 /// A member's response to a key operation.
 package struct KeyResponse: Equatable, Sendable {
-    /// nil if the operation succeeded.
+    /// Why the member refused the operation; nil if it succeeded.
     package var refusal: String?
-    /// Its keys in base64, if it was asked for them. Secret.
+    /// The member's keys in base64, in response to `list`. They are secret.
     package var keys: [String] = []
     package var primaryKey = ""
     /// An additional message in a successful response.

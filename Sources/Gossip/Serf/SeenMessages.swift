@@ -17,7 +17,7 @@ struct SeenMessages: Sendable {
     }
 
     private var slots: [UInt64: Slot] = [:]
-    /// The time of the next message: above all that were seen.
+    /// The Lamport time for the next message, which is higher than every time seen so far.
     private(set) var clock: UInt64 = 0
 
     /// Advances to another node's clock, below which all times have been used.
@@ -25,7 +25,7 @@ struct SeenMessages: Sendable {
         if clock <= SerfClocks.timeMax { self.clock = max(self.clock, clock) }
     }
 
-    /// - Returns: whether the message is new. One that is too old to tell, or whose time is forged, is not.
+    /// - Returns: whether the message is new. Messages that are too old to check, or have a forged time, are not new.
     mutating func insert(_ entry: Entry) -> Bool {
         guard entry.time < SerfClocks.timeMax else { return false }
         self.witness(clock: entry.time + 1)

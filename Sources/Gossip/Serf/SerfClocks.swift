@@ -17,7 +17,7 @@ struct SerfClocks: Equatable, Sendable {
         self.queries = queries
     }
 
-    /// A state that is not understood says nothing about the clocks.
+    /// Reads the clocks from a push/pull's user state. They stay 0 if the state cannot be parsed.
     init(userState: [UInt8]) {
         guard userState.first == SerfMessageType.pushPull.rawValue else { return }
         var reader = MessagePackReader(userState, range: 1..<userState.count)

@@ -10,7 +10,7 @@ struct SerfIntent: Equatable, Sendable {
     /// The Lamport time. Agents ignore an intent that is not newer than the last one about the same node.
     var time: UInt64
 
-    /// The payload of a user message.
+    /// Encodes the intent as the payload of a memberlist user message.
     func encoded() -> [UInt8] {
         var writer = MessagePackWriter()
         writer.writeByte(self.kind.rawValue)

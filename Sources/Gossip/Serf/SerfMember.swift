@@ -1,9 +1,10 @@
 /// A member in Serf's form: the response to an agent that finds its name taken.
 struct SerfMember: Sendable {
-    /// The agent's query; its payload is the name. The agent stays if most of the responses have its own address.
+    /// The name of the agent's query, whose payload is the contested node name. The agent keeps running if most
+    /// responses contain its own address.
     static let queryName = "_serf_conflict"
 
-    /// Serf's own numbers.
+    /// The member statuses, numbered as in Serf.
     private enum Status: UInt8 {
         case alive = 1
         case left = 3
@@ -11,7 +12,7 @@ struct SerfMember: Sendable {
     }
 
     private let peer: Peer
-    /// May be left out to save space: agents look at the address only.
+    /// The tags may be omitted to save space, because agents check only the address.
     var tags: [String: String]
 
     init(_ peer: Peer) {

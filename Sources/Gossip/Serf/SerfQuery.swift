@@ -1,6 +1,6 @@
-/// A query that somebody sends to all members, or to some of them.
+/// A query that one member sends to all members, or to those that its filters select.
 struct SerfQuery: Equatable, Sendable {
-    /// The most bytes of a whole query, and of a whole response.
+    /// The maximum size of a query or a response, in bytes.
     static let bytesMax = 1_024
     /// Every receiver that the filters admit is to acknowledge the query.
     static let acknowledgeFlag: UInt32 = 1
@@ -21,7 +21,7 @@ struct SerfQuery: Equatable, Sendable {
     var name = ""
     var payload: [UInt8] = []
 
-    /// The payload of a user message.
+    /// Encodes the query as the payload of a memberlist user message.
     func encoded() -> [UInt8] {
         var writer = MessagePackWriter()
         writer.writeByte(SerfMessageType.query.rawValue)
@@ -83,7 +83,7 @@ struct SerfQueryResponse: Equatable, Sendable {
     var flags: UInt32 = 0
     var payload: [UInt8] = []
 
-    /// The payload of a user message.
+    /// Encodes the response as the payload of a memberlist user message.
     func encoded() -> [UInt8] {
         var writer = MessagePackWriter()
         writer.writeByte(SerfMessageType.queryResponse.rawValue)

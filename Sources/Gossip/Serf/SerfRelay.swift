@@ -16,7 +16,7 @@ struct SerfRelay: Equatable, Sendable {
         self.payload = payload
     }
 
-    /// The payload of a user message.
+    /// Encodes the relay request as the payload of a memberlist user message.
     func encoded() -> [UInt8] {
         var writer = MessagePackWriter()
         writer.writeByte(SerfMessageType.relay.rawValue)

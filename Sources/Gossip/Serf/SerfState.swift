@@ -5,7 +5,7 @@ internal import Support
 struct SerfState: Sendable {
     var queries = SeenMessages()
     var events = SeenMessages()
-    /// Intents about nodes that this one does not know.
+    /// The intents seen about nodes that are not in the member table.
     var intents = SeenMessages()
     /// Limits the rate of new messages. Each is gossiped to the whole cluster, so a flood of forged ones would crowd
     /// out membership messages.
@@ -17,7 +17,7 @@ struct SerfState: Sendable {
     var responseLimit = WindowedRateLimit(limit: 8, in: .seconds(1))
     /// A further limit for responses to non-members.
     var nonMemberResponseLimit = WindowedRateLimit(limit: 2, in: .seconds(1))
-    /// This node's own query, while members respond to it; one at a time.
+    /// This node's own query while it awaits responses. Only one runs at a time.
     var running: RunningQuery?
 }
 
@@ -38,7 +38,7 @@ struct KeyQuery: Equatable, Sendable {
     let deadline: NIODeadline
 }
 
-/// A query of this node's own.
+/// A query that this node has sent and that awaits responses.
 struct RunningQuery: Sendable {
     /// How long members have to respond, and the retry interval in case the query or the response was lost.
     static let timeout = TimeAmount.seconds(6)

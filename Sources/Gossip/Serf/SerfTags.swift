@@ -6,7 +6,7 @@ enum SerfTags {
     private static let magic: UInt8 = 0xff
     private static let entriesMax = 256
 
-    /// The tags in the order of their keys, so that equal tags are equal bytes.
+    /// Encodes the tags sorted by key, so that equal tags produce equal bytes.
     static func encode(_ tags: [String: String]) -> [UInt8] {
         var writer = MessagePackWriter()
         writer.writeByte(self.magic)
@@ -23,7 +23,8 @@ enum SerfTags {
         self.encode(tags.merging([Member.epochTag: String(bootEpoch)]) { $1 })
     }
 
-    /// Reads a meta as agents do. One that does not begin with 0xFF is an old-style role; a broken one has no tags.
+    /// Decodes the meta field as Serf agents do. A value that does not begin with 0xFF is a legacy role name, and a
+    /// malformed value yields no tags.
     static func decode(_ meta: [UInt8]) -> [String: String] {
         guard let first = meta.first else { return [:] }
         guard first == self.magic else { return ["role": String(decoding: meta, as: UTF8.self)] }

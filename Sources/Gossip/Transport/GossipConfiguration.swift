@@ -15,11 +15,11 @@ package struct GossipConfiguration: Sendable {
         }
     }
 
-    /// Where others are told to find this node.
+    /// The address that this node advertises to other members.
     package struct Advertised: Sendable, Equatable {
         /// An address literal, or a name that is looked up once, at the start.
         package var host: String
-        /// nil for the port that is bound.
+        /// The advertised port; nil to use the bound port.
         package var port: Int?
 
         package init(host: String, port: Int? = nil) {
@@ -47,7 +47,7 @@ package struct GossipConfiguration: Sendable {
 
     /// The port of memberlist and Serf.
     package static let defaultPort = 7_946
-    /// memberlist's default: it fits into an Ethernet frame with room for a tunnel.
+    /// memberlist's default packet size, which fits into an Ethernet frame with room for a tunnel's headers.
     package static let standardPacketBytesMax = 1_400
     /// The largest payload of UDP over IPv4.
     package static let packetBytesLimit = 65_507

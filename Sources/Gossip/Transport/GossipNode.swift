@@ -22,9 +22,9 @@ package final class GossipNode: Sendable {
     private let isEncrypted: Bool
     /// Set before the event loop ends, because a task submitted to a stopped loop never completes.
     private let isShutDown = Atomic(false)
-    /// The port of UDP and TCP that is bound.
+    /// The bound port, which is the same for UDP and TCP.
     package let boundPort: Int
-    /// Where other members are told to find this node.
+    /// The address that this node advertises to other members.
     package let advertisedAddress: (host: String, port: Int)
 
     private init(
@@ -129,7 +129,7 @@ package final class GossipNode: Sendable {
         await self.onLoop { (shell: GossipShell) -> [String] in shell.core?.stopped.map(\.name) ?? [] } ?? []
     }
 
-    /// The seeds, as `HOST:PORT`, if this node has never reached one other than itself.
+    /// The failing seeds, as `HOST:PORT`; empty if this node has reached a seed or remembers a cluster.
     package func unreachedSeeds() async -> [String] {
         await self.onLoop { shell in shell.core?.unreachedSeeds.map(shell.describe(seed:)) ?? [] } ?? []
     }
@@ -239,19 +239,19 @@ package final class GossipNode: Sendable {
     /// Tells everyone that this node leaves, and returns when they have been told, within about a second.
     package func leave() async {
         guard !self.isShutDown.load(ordering: .acquiring) else { return }
-        // Fails only when the loop is gone, and then there is nobody left to tell.
+        // This fails only if the loop has shut down, when no leave can be sent anyway.
         try? await self.loop.flatSubmit { self.shell.value.leave() }.get()
     }
 
-    /// Closes the sockets. Without `leave` before it, the others declare this node dead after a while.
+    /// Closes the sockets. Unless `leave` was called first, the other members eventually declare this node dead.
     package func shutdown() async {
         _ = await self.onLoop { $0.close() }
         guard !self.isShutDown.exchange(true, ordering: .acquiringAndReleasing) else { return }
-        // Fails only if it has been shut down already.
+        // This fails only if the group has already been shut down.
         try? await self.group.shutdownGracefully()
     }
 
-    /// Closes the UDP socket as an error of the network would; for tests of the recovery.
+    /// Closes the UDP socket as a network error would. Tests use it to check the recovery.
     func breakDatagrams() async {
         _ = await self.onLoop { $0.breakDatagrams() }
     }

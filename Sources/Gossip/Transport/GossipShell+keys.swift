@@ -2,7 +2,7 @@ internal import Logging
 internal import NIOCore
 internal import NIOPosix
 
-/// Operations on keys: on this node's own, and by queries on those of others.
+/// Applies key operations to this node's keys and, through queries, to those of the other members.
 extension GossipShell {
     /// The most operations that may be queued, since each may write a file.
     private static let operationsMax = 16
@@ -119,14 +119,14 @@ struct PendingKeyQuery {
 
 /// The outcome of an operation on the keys of all members.
 package struct KeyReport: Sendable, Equatable {
-    /// By member.
+    /// The responses, by member name.
     package var responses: [String: KeyResponse]
     /// Members that did not respond in time.
     package var unresponsive: [String]
 }
 
 extension KeyOperation {
-    /// For the log: fingerprints, never keys.
+    /// Describes the operation for the log. Keys appear only as fingerprints.
     fileprivate func metadata(_ requester: String) -> Logger.Metadata {
         var metadata: Logger.Metadata = ["asked by": "\(requester)"]
         switch self {

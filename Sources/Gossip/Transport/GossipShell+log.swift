@@ -104,7 +104,7 @@ extension GossipShell {
     private func mayLog(_ notice: Notice) -> Bool {
         let kind: String
         switch notice {
-        // The core itself limits how often these come.
+        // The core already rate-limits these notices.
         case .seedFailed, .seedUnresponsive, .seedResponded: return true
         case .respondsOnlyToStreams: kind = "answersOnlyStreams"
         case .incompatible: kind = "incompatible"
@@ -118,7 +118,7 @@ extension GossipShell {
 
     /// Every membership change is logged, up to a rate limit that guards against floods of forged members.
     private func mayLog(_ event: MembershipEvent) -> Bool {
-        // The core itself limits how often these come.
+        // The core already rate-limits name conflicts and renumbering.
         switch event {
         case .nameConflict, .renumbered: return true
         case .joined, .updated, .suspected, .failed, .left, .replaced: break

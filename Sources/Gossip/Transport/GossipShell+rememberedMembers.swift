@@ -2,7 +2,7 @@ internal import NIOCore
 
 /// What was last handed to `GossipConfiguration.storeRememberedMembers`, so that it is called for changes only.
 struct RememberedMemberState {
-    /// `GossipCore.rememberedMemberChanges` as it was then.
+    /// The value of `GossipCore.rememberedMemberChanges` when the members were last stored or found unchanged.
     var changes = 0
     var isScheduled = false
     var stored: [RememberedMember]?
@@ -41,7 +41,7 @@ extension GossipShell {
 }
 
 extension RememberedMember {
-    /// - Returns: nil where the host is no address literal.
+    /// - Returns: nil if the host is not an IP address or the port is invalid.
     init?(_ remembered: GossipConfiguration.RememberedMember) {
         guard let port = UInt16(exactly: remembered.port), port > 0,
             let address = NodeAddress(literal: remembered.host, port: port)

@@ -21,7 +21,7 @@ extension GossipShell {
         return self.sealing.seal(stream: content, isResponse: isResponse, using: &self.generator)
     }
 
-    /// - Returns: nil if the packet is dropped; it has been counted then.
+    /// - Returns: the packet's content, or nil if the packet was dropped and counted.
     func open(packet: [UInt8], from source: NodeAddress) -> [UInt8]? {
         do throws(WireError) {
             let nonce = self.sealing.nonce(ofPacket: packet)

@@ -50,7 +50,7 @@ struct GossipSockets {
     /// Opens both sockets for a moment.
     ///
     /// - Parameter isPortSkipped: Checks only whether the address is this host's.
-    /// - Throws: what `bind` would.
+    /// - Throws: the error that `bind` would throw.
     static func check(_ address: NodeAddress, isPortSkipped: Bool, loop: any EventLoop) async throws {
         let port = Int(address.port)
         let requested = isPortSkipped ? 0 : port

@@ -11,11 +11,11 @@ struct KeyMismatches: Sendable {
         let isNewAddress: Bool
     }
 
-    /// Longer than the interval between two attempts to reach a seed or a dead member.
+    /// How long a mismatch counts. It exceeds the interval between two attempts to reach a seed or a dead member.
     private static let lifetime: TimeAmount = .seconds(60)
     /// By this time after its start, a node has contacted the seeds and stored members that were already running.
     private static let discoveryTime: TimeAmount = .seconds(10)
-    /// Further addresses are ignored.
+    /// The maximum number of addresses tracked. Further addresses are ignored.
     private static let addressesMax: Int = 256
 
     private let startedAt: NIODeadline

@@ -3,9 +3,9 @@ internal import NIOCore
 
 /// The address that a node advertises to other members.
 struct OwnAddress: Equatable, Sendable {
-    /// Why others may not reach it there.
+    /// Why other members may be unable to reach this node at the address.
     enum Warning: Equatable, Sendable {
-        /// This host has no other address.
+        /// This host has only a loopback address.
         case loopback
         /// Without a cluster key, other nodes accept only private addresses.
         case publicWithoutKey

@@ -40,7 +40,7 @@ enum Resolver {
 
     /// Looks up an address from the configuration.
     ///
-    /// - Returns: At least one.
+    /// - Returns: At least one address.
     static func addresses(_ host: String, _ port: Int, _ loop: any EventLoop) async throws -> [NodeAddress] {
         switch try await Self.resolve(host, port: UInt16(clamping: port), on: loop).get() {
         case .success(let addresses) where !addresses.isEmpty: return addresses
@@ -99,7 +99,7 @@ enum Resolver {
     }
 
     static func interfaceAddresses() -> [NodeAddress] {
-        // Without a list of interfaces there is none to choose from.
+        // If the interfaces cannot be listed, there are no addresses to choose from.
         ((try? System.enumerateDevices()) ?? []).compactMap { $0.address.flatMap { NodeAddress($0) } }
     }
 

@@ -9,7 +9,7 @@ struct StreamAdmission: Sendable {
     static let streamsMax = 64
     static let streamsOfSourceMax = 16
     static let bytesMax = 64 << 20
-    /// This exceeds the size of the largest stream.
+    /// The memory limit for one source, which exceeds the size of the largest stream.
     static let bytesOfSourceMax = 32 << 20
 
     private var streams = 0

@@ -134,7 +134,7 @@ final class OutboundStreamHandler: ChannelInboundHandler {
         context.close(promise: nil)
     }
 
-    /// The first outcome counts.
+    /// Reports the outcome. Later calls have no effect.
     func end(_ outcome: Result<GossipMessage, StreamFailure>) {
         guard !self.isDone else { return }
         self.isDone = true

@@ -83,7 +83,7 @@ extension GossipMessage {
 }
 
 extension PingSource {
-    /// Takes a field if it is one of the three that pings share.
+    /// Reads the field if it is one of the three source fields of a ping, and returns whether it was.
     fileprivate mutating func take(_ key: String, _ reader: inout MessagePackReader) throws(WireError) -> Bool {
         switch key {
         case "SourceAddr": self.address = try reader.readBytes()
@@ -144,7 +144,7 @@ extension Accusation {
 }
 
 extension PushPull.Entry {
-    /// Reads a member; an alive message names it `Node`, a push/pull `Name`.
+    /// Reads a member. The key of its name is `Node` in an alive message, and `Name` in a push/pull.
     init(_ reader: inout MessagePackReader, _ limits: WireLimits) throws(WireError) {
         self.init()
         var remaining = try reader.readMapCount(limit: limits.mapEntries)

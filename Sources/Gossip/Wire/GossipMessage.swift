@@ -1,4 +1,4 @@
-/// One of memberlist's messages (net.go), without the layers it came in.
+/// One of memberlist's messages (net.go), without its outer layers, such as compression and encryption.
 enum GossipMessage: Equatable, Sendable {
     case ping(Ping)
     case indirectPing(IndirectPing)
@@ -8,9 +8,9 @@ enum GossipMessage: Equatable, Sendable {
     case dead(Accusation)
     case alive(Alive)
     case user([UInt8])
-    /// Streams only.
+    /// Sent only over streams.
     case pushPull(PushPull)
-    /// Streams only: the peer says why it does not respond.
+    /// The reason that the peer refuses a request. Sent only over streams.
     case error(String)
 }
 
@@ -24,7 +24,7 @@ struct PingSource: Equatable, Sendable {
     var reply: NodeAddress? { self.port == 0 ? nil : NodeAddress(bytes: self.address, port: self.port) }
 }
 
-/// Asks the node named `target` for a sign of life.
+/// Asks the node named `target` for an ack.
 struct Ping: Equatable, Sendable {
     var sequence: UInt32 = 0
     var target = ""
@@ -76,8 +76,8 @@ struct PushPull: Equatable, Sendable {
     var userState: [UInt8] = []
 }
 
-/// The six bytes of Vsn: the range of protocol versions a member understands and the one it speaks, and the same for
-/// the application above, memberlist's delegate.
+/// memberlist's `Vsn` field. Its six bytes are the minimum, maximum and current protocol version of memberlist,
+/// followed by those of the application above it, which memberlist calls the delegate.
 struct VersionVector: Equatable, Sendable {
     let bytes: [UInt8]
 
@@ -88,17 +88,17 @@ struct VersionVector: Equatable, Sendable {
         self.bytes = bytes
     }
 
-    /// - Returns: nil if the vector contradicts itself; such an alive is ignored.
+    /// - Returns: nil if the vector is too short or its version range is invalid. The alive message is then ignored.
     init?(validating bytes: [UInt8]) {
         guard bytes.count >= 6, bytes[0] != 0, bytes[0] <= bytes[1] else { return nil }
         self.init(Array(bytes[0..<6]))
     }
 
-    /// Responds to a ping over a stream.
+    /// Whether the member responds to a ping over a stream.
     var takesStreamPing: Bool { self.bytes[1] >= 3 }
-    /// Sends a nack when asked for one.
+    /// Whether the member sends a nack on request.
     var sendsNack: Bool { self.bytes[1] >= 4 }
-    /// Understands a CRC in front of a packet.
+    /// Whether the member accepts packets with a CRC.
     var takesCRC: Bool { self.bytes[1] >= 5 }
 
     /// The check before a push/pull, memberlist's `verifyProtocol` (state.go): every current version must lie in the

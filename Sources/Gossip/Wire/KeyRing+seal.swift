@@ -45,8 +45,8 @@ extension KeyRing {
 
     /// Decrypts with whichever key fits.
     ///
-    /// - Returns: nil if none does, or if anything was changed on the way. The format does not protect the version:
-    ///   padded content may be passed off as plain, with the padding at its end.
+    /// - Returns: nil if no key fits, or if the data was modified in transit. The version byte is not authenticated, so
+    ///   an attacker can pass padded content off as plain, which leaves the padding at its end.
     func open(_ sealed: ArraySlice<UInt8>, additional: [UInt8]) -> [UInt8]? {
         guard sealed.count >= Self.overhead, let version = sealed.first.flatMap(Version.init) else { return nil }
         let nonceEnd = sealed.startIndex + 1 + Self.nonceBytes

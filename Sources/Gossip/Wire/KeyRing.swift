@@ -15,7 +15,7 @@ package struct KeyRing: Sendable, Equatable {
             self.secret = SymmetricKey(data: bytes)
         }
 
-        /// A new one, of 32 bytes from the system's source of randomness.
+        /// Generates a 32-byte key from the system's random source.
         package static func random() -> Key {
             Key(secret: SymmetricKey(size: .bits256))
         }
@@ -28,14 +28,14 @@ package struct KeyRing: Sendable, Equatable {
     /// The maximum number of keys. Each key costs one decryption attempt for a packet that none of them decrypts.
     package static let countMax = 16
 
-    /// At least one; the primary key comes first.
+    /// The keys, with the primary key first. Never empty.
     package private(set) var keys: [Key]
 
     package init(_ primary: Key) {
         self.keys = [primary]
     }
 
-    /// Adds a key that only decrypts; one that is there already stays where it is.
+    /// Adds a key for decryption. Adding an existing key has no effect.
     package mutating func add(_ key: Key) throws(KeyRingError) {
         guard !self.keys.contains(key) else { return }
         guard self.keys.count < Self.countMax else { throw .tooManyKeys }

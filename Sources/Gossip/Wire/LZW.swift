@@ -6,10 +6,10 @@ enum LZW {
     private static let end = 257
     private static let widthMax = 12
 
-    /// Gives the same bytes as memberlist.
+    /// Produces the same bytes as memberlist's compressor.
     static func compress(_ input: [UInt8]) -> [UInt8] {
         var bits = BitWriter()
-        // A code and the byte after it → the code of both.
+        // Maps a code and the following byte to the code for the extended sequence.
         var codes: [Int: Int] = [:]
         var width = 9
         var highest = Self.end

@@ -60,7 +60,7 @@ struct MessagePackReader {
 
     // MARK: Values
 
-    /// Text or bytes; nil and empty are the same.
+    /// Reads a string or binary value, and returns the range of its content. Nil is read as an empty value.
     mutating func readRaw() throws(WireError) -> Range<Int> {
         let start = self.offset
         let format = try self.readByte()
@@ -87,7 +87,7 @@ struct MessagePackReader {
         Array(self.bytes[try self.readRaw()])
     }
 
-    /// A number that is not negative. Signed formats are accepted, as newer codecs write some fields so.
+    /// Reads a non-negative integer. Signed formats are accepted, because newer codecs use them for some fields.
     mutating func readUnsigned() throws(WireError) -> UInt64 {
         let start = self.offset
         let format = try self.readByte()

@@ -29,20 +29,20 @@ struct NodeAddress: Hashable, Sendable {
     }
 
     var socketAddress: SocketAddress? {
-        // Cannot fail: the bytes are 4 or 16, which is all that is checked.
+        // This cannot fail: the initializer checks only that there are 4 or 16 bytes.
         try? SocketAddress(packedIPAddress: ByteBuffer(bytes: self.bytes), port: Int(self.port))
     }
 
     var isIPv4: Bool { self.bytes.count == 4 }
 
-    /// 0.0.0.0 or ::, which nobody can be reached at.
+    /// Whether this is 0.0.0.0 or ::, at which no node can be reached.
     var isUnspecified: Bool { self.bytes.allSatisfy { $0 == 0 } }
 
     private var scope: AddressScope { self.bytes.withUnsafeBytes { AddressScope($0) } }
 
     var isLoopback: Bool { self.scope == .loopback }
 
-    /// Self-assigned and valid on its own network only.
+    /// Whether the address is self-assigned, and so valid only on its own network.
     var isLinkLocal: Bool { self.scope == .linkLocal }
 
     /// Without a cluster key, a node communicates only with private addresses, since anyone could impersonate a member.

@@ -1,8 +1,8 @@
 /// The nonces of recently decrypted packets. Senders choose them at random, so a repeated nonce marks a packet that the
 /// network duplicated or an attacker replayed.
 ///
-/// There are two generations: when the younger one is full, the older is forgotten. So at least the last
-/// `generationMax` are known, and at most twice as many.
+/// Nonces are kept in two generations. When the younger one is full, the older one is discarded, so the window holds
+/// between `generationMax` and twice that many of the latest nonces.
 struct NonceWindow: Sendable {
     private struct Nonce: Hashable, Sendable {
         let high: UInt64

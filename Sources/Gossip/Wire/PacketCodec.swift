@@ -10,12 +10,12 @@ struct DecodedPacket: Equatable, Sendable {
 /// The inner layers of a UDP payload: CRC, compression and compounds, as in memberlist's net.go and util.go. `Sealing`
 /// has removed the outer ones, label and encryption.
 enum PacketCodec {
-    /// What a compound costs: type and count, and a length for each part.
+    /// The overhead of a compound message in bytes: a type and a count, plus a length for each part.
     static let compoundOverhead = 2
     static let partOverhead = 2
-    /// Memberlist 0.2.2, which is in Debian's Serf, drops compounds of more parts.
+    /// The maximum number of parts in a compound. memberlist 0.2.2, which Debian's Serf uses, drops larger compounds.
     static let partsMax = 127
-    /// Type byte and checksum.
+    /// The size of the CRC layer: a type byte and the checksum.
     static let crcOverhead = 5
 
     // MARK: Decoding
@@ -86,7 +86,7 @@ enum PacketCodec {
             do throws(WireError) {
                 try self.decode(bytes, part..<(part + length), limits, depth - 1, &budget, &result)
             } catch {
-                // A limit is for the packet as a whole; anything else is the fault of the part alone.
+                // An exceeded limit invalidates the whole packet. Any other error affects only this part.
                 if case .limitExceeded = error { throw error }
                 result.malformedParts += 1
             }
@@ -118,11 +118,11 @@ enum PacketCodec {
 
     // MARK: Encoding
 
-    /// One payload of encoded messages: a single one bare, several as a compound.
+    /// Builds one UDP payload from encoded messages. Several messages are wrapped in a compound.
     ///
     /// - Parameters:
-    ///   - withCRC: Only for receivers whose version vector says that they understand it.
-    ///   - compresses: Where it makes the payload smaller.
+    ///   - withCRC: Whether to add a CRC. Set it only if the receiver's version vector shows support for one.
+    ///   - compresses: Whether to compress the payload if that makes it smaller.
     static func encode(_ parts: [[UInt8]], withCRC: Bool, compresses: Bool = false) -> [UInt8] {
         precondition(parts.count <= self.partsMax, "a compound holds at most \(self.partsMax) parts")
         var content: [UInt8] = []

@@ -23,7 +23,7 @@ struct Sealing: Sendable, Equatable {
 
     // MARK: Packets
 
-    /// What the layers add to a packet.
+    /// The number of bytes that the label and encryption add to a packet.
     var packetOverhead: Int { self.prefix.count + (self.ring == nil ? 0 : KeyRing.overhead) }
 
     func seal(packet: [UInt8], using generator: inout some RandomNumberGenerator) -> [UInt8] {
@@ -31,7 +31,7 @@ struct Sealing: Sendable, Equatable {
         return self.prefix + ring.seal(packet, additional: self.label, nonce: Self.nonce(using: &generator))
     }
 
-    /// Takes the layers off.
+    /// Removes the label and the encryption.
     func open(packet: [UInt8]) throws(WireError) -> [UInt8] {
         var content = packet[...]
         if self.label.isEmpty {
@@ -56,8 +56,8 @@ struct Sealing: Sendable, Equatable {
         return packet[start..<(start + KeyRing.nonceBytes)]
     }
 
-    /// Whether a packet is most likely encrypted. The version byte may also be the type of a ping or an indirect ping,
-    /// but after those comes a map. Only the name of the error depends on it: such a packet is dropped anyhow.
+    /// Whether a packet is probably encrypted. The encryption version has the same values as the types of a ping and an
+    /// indirect ping, but those are followed by a map. The result only selects the error; the packet is dropped anyway.
     private static func looksSealed(_ packet: ArraySlice<UInt8>) -> Bool {
         guard packet.count >= KeyRing.overhead, packet[packet.startIndex] <= 1 else { return false }
         let second = packet[packet.startIndex + 1]

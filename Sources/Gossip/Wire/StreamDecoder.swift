@@ -1,8 +1,8 @@
 /// Reads the one message that a side of a stream sends, from pieces of any size.
 ///
-/// memberlist sends no length in front, so maps are decoded as they come. What has been decoded is not read again, and
-/// after running short the decoder waits for as many bytes as it is known to lack. So input that comes in tiny pieces
-/// stays cheap.
+/// memberlist sends no length prefix, so maps are decoded as they arrive. Decoded bytes are not read again, and when
+/// input runs out, the decoder waits for as many bytes as it knows are missing. Input that arrives in tiny pieces is
+/// therefore cheap.
 struct StreamDecoder {
     private enum State {
         case label
@@ -28,8 +28,7 @@ struct StreamDecoder {
     /// Whether the buffer holds the complete content of a layer, so that waiting for more bytes is pointless.
     private var isLayerContent = false
 
-    /// - Parameter isResponse: Whether the message comes from the side that did not open the stream; that one sends no
-    ///   label.
+    /// - Parameter isResponse: Whether the message comes from the side that accepted the stream, which sends no label.
     init(limits: WireLimits = .stream, sealing: Sealing = Sealing(), isResponse: Bool = false) {
         self.limits = limits
         self.sealing = sealing
@@ -89,7 +88,7 @@ struct StreamDecoder {
         case .pushPullHeader:
             self.state = .entries(try PushPull.Header(&reader, self.limits), [])
         case .entries(let header, var entries):
-            // Taken out of the state, so that appending does not copy what is there already.
+            // Release the state's reference to `entries`, so that appending does not copy the array.
             self.state = .finished
             defer {
                 self.state = entries.count < header.nodes ? .entries(header, entries) : .userState(header, entries)

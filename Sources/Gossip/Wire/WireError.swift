@@ -51,13 +51,13 @@ struct WireLimits: Sendable {
     var mapEntries = 64
     /// Elements of one array that is read, such as the keys of a member.
     var arrayElements = 64
-    /// Bytes that all the compressed parts of one packet or stream may grow to together.
+    /// The maximum total size of the decompressed parts of one packet or stream, in bytes.
     var decompressedBytes: Int
     /// Messages that one packet may hold; a full packet of the shortest messages has fewer.
     var messages = 16_384
-    /// Members in one push/pull.
+    /// The maximum number of members in one push/pull.
     var nodes = 65_536
-    /// Bytes of one stream.
+    /// The maximum size of one stream, in bytes.
     var streamBytes = 20 << 20
 
     static let packet = WireLimits(decompressedBytes: 1 << 20)

@@ -7,7 +7,7 @@ package struct AckView: Hashable, Sendable {
     /// The MQTT 5 properties without their length.
     package let properties: Range<Int>
 
-    /// Reads the acknowledgement a frame holds; the frame's kind must be one of the four.
+    /// Parses the frame, which must be a PUBACK, PUBREC, PUBREL or PUBCOMP.
     package init(
         frame: Frame,
         in bytes: RawSpan,

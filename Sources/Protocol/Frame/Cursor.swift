@@ -14,7 +14,7 @@ struct Cursor {
         self.end = end
     }
 
-    /// The body of a packet.
+    /// Creates a cursor over the body of a packet.
     init(_ frame: Frame) {
         self.init(offset: frame.bodyStart, end: frame.end)
     }

@@ -8,7 +8,7 @@ package struct PublishHeader: Sendable {
     package var retain: Bool
     /// Written at QoS 1 and 2 only.
     package var packetID: UInt16
-    /// Seconds left, MQTT 5 only.
+    /// The message's remaining lifetime in seconds. MQTT 5 only.
     package var messageExpiryInterval: UInt32?
     /// MQTT 5 only; 0 for none.
     package var topicAlias: UInt16
@@ -136,7 +136,7 @@ package struct PublishHeader: Sendable {
 }
 
 extension UnsafeMutableRawPointer {
-    /// Copies bytes to here and returns where they end.
+    /// Copies the bytes to this address, and returns the address that follows them.
     fileprivate func store(_ bytes: UnsafeRawBufferPointer) -> UnsafeMutableRawPointer {
         guard let source = bytes.baseAddress else { return self }
         self.copyMemory(from: source, byteCount: bytes.count)

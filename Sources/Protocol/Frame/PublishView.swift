@@ -19,7 +19,7 @@ package struct PublishView: Sendable {
     package let propertiesEnd: Int
     package let payloadStart: Int
     package let payloadEnd: Int
-    /// 0 if there is none. Whether it is within the agreed maximum [MQTT-3.3.2-9] is for the connection to check.
+    /// The topic alias, or 0 if there is none. The connection must check it against the agreed maximum [MQTT-3.3.2-9].
     package let topicAlias: UInt16
     /// In seconds.
     package let messageExpiryInterval: UInt32?

@@ -48,7 +48,7 @@ package enum UTF8Validation {
         let ones: UInt64 = 0x0101_0101_0101_0101
         // x + 1 sets the high bit for 0x7F to 0xFE, and x - 0x20 for 0xFF and below 0x20.
         var marks = (word &+ ones) | (word &- ones * 0x20)
-        // As in `isWildcard`. A wildcard becomes 0, which borrows into the high bit.
+        // Detect wildcards as `isWildcard` does. A wildcard becomes 0, so subtracting 1 sets its high bit.
         if refusesWildcards { marks |= ((word | ones * 0x08) ^ (ones * 0x2B)) &- ones }
         return marks & 0x8080_8080_8080_8080 != 0
     }

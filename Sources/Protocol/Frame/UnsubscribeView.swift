@@ -5,7 +5,7 @@ package struct UnsubscribeView: Sendable {
     package let packetID: UInt16
     /// The MQTT 5 properties without their length.
     package let properties: Range<Int>
-    /// At least one, in order.
+    /// The topic filters, in order. There is at least one.
     package let filters: Filters
 
     /// Reads the UNSUBSCRIBE a frame holds.

@@ -29,7 +29,7 @@ package enum PacketType: UInt8, Sendable, Hashable, CaseIterable {
         self.rawValue << 4 | self.flags
     }
 
-    /// Whether that side of a connection may send such a packet (MQTT 5, table 2.1).
+    /// Whether `sender` may send this type of packet (MQTT 5, table 2.1).
     package func isAllowed(from sender: Sender) -> Bool {
         switch self {
         case .connect, .subscribe, .unsubscribe, .pingReq: sender == .client

@@ -108,7 +108,7 @@ extension ReasonCode {
 // MARK: Allowed codes by packet type
 
 extension ReasonCode {
-    /// Whether a packet of this kind from that side may carry the code (the tables of MQTT 5, section 3).
+    /// Whether `sender` may use this code in a packet of this type (the tables of MQTT 5, section 3).
     package func isAllowed(in type: PacketType, from sender: Sender) -> Bool {
         switch type {
         case .connAck: self.isAllowedInConnAck

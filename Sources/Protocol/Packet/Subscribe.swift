@@ -113,7 +113,7 @@ extension Subscription {
 }
 
 extension PacketWriter {
-    /// A valid topic filter.
+    /// Validates a topic filter and writes it.
     mutating func writeFilter(_ filter: String, _ version: ProtocolVersion) throws(ProtocolError) {
         if !TopicFilter.isValid(filter, shared: version == .v5) {
             throw .refused(.topicFilterInvalid, "MQTT 4.7", at: self.offset, "topic filter not valid")

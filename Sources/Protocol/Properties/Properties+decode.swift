@@ -59,7 +59,7 @@ extension Properties {
 }
 
 extension Cursor {
-    /// Text that has been validated.
+    /// Reads a string that has already been validated.
     fileprivate mutating func readText(_ bytes: RawSpan) throws(ProtocolError) -> String {
         bytes.string(try self.readBinary(bytes))
     }

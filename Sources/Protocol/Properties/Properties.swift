@@ -12,7 +12,7 @@ public struct Properties: Hashable, Sendable {
     public var contentType: String?
     public var responseTopic: String?
     public var correlationData: [UInt8]?
-    /// One at most in a SUBSCRIBE, one for each matching subscription in a PUBLISH.
+    /// The subscription identifiers: at most one in a SUBSCRIBE, and one for each matching subscription in a PUBLISH.
     public var subscriptionIdentifiers: [UInt32] = []
     public var topicAlias: UInt16?
     /// The delay before the will is published, in seconds.

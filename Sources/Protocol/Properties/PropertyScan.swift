@@ -12,15 +12,15 @@ struct PropertyScan {
     private(set) var messageExpiryInterval: UInt32?
     /// How many bytes the subscription identifiers take, the property identifiers included.
     private(set) var subscriptionIdentifierBytes = 0
-    /// The last one, 0 if there is none.
+    /// The last subscription identifier, or 0 if there is none.
     private(set) var subscriptionIdentifier: UInt32 = 0
 
-    /// No properties at all, as in MQTT 3.
+    /// Creates an empty result, for a packet without properties.
     init(emptyAt offset: Int) {
         self.content = Range(uncheckedBounds: (offset, offset))
     }
 
-    /// Reads length and content and steps over them.
+    /// Validates the property length and the properties, and advances the cursor past them.
     init(_ cursor: inout Cursor, in bytes: RawSpan, allowed: PropertySet) throws(ProtocolError) {
         let length = try cursor.readVariableByteInteger(bytes)
         self.init(emptyAt: cursor.offset)

@@ -6,7 +6,7 @@
 package enum FilterRelation {
     /// Whether `outer` matches every topic that `inner` matches.
     package static func covers(_ outer: UnsafeRawBufferPointer, _ inner: UnsafeRawBufferPointer) -> Bool {
-        // `+/#` matches all that `#` does, but after a first level it lacks the parent.
+        // `+/#` matches every topic that `#` does, but `a/+/#` does not cover `a/#`, which also matches `a`.
         if Self.isHash(inner), outer.count == 3, outer[0] == Self.plus, outer[1] == Self.slash, outer[2] == Self.hash {
             return true
         }
@@ -84,7 +84,7 @@ package enum FilterRelation {
             self.filter = filter
         }
 
-        /// Whether the level taken last was the first.
+        /// Whether the level that `next` last returned is the filter's first level.
         var isFirst: Bool { self.count == 1 }
 
         /// A valid filter has at least one level, and one after each slash.

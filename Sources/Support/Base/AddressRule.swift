@@ -21,7 +21,7 @@ package enum AddressScope: Sendable {
     case linkLocal
     /// Private networks (RFC 1918, RFC 4193), and those behind a carrier's NAT (RFC 6598).
     case site
-    /// All others.
+    /// All other addresses.
     case other
 
     /// - Parameter address: 4 or 16 bytes in network order. An IPv4 address mapped into IPv6 is treated as IPv4.

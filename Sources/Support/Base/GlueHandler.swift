@@ -3,7 +3,7 @@ package import NIOCore
 /// One end of a relay between two connections: it writes what it reads to the other end. Each end reads only while the
 /// other is writable, so little data is buffered.
 ///
-/// Both are owned by one event loop.
+/// Both ends are owned by the same event loop.
 package final class GlueHandler: ChannelDuplexHandler {
     package typealias InboundIn = ByteBuffer
     package typealias OutboundIn = ByteBuffer

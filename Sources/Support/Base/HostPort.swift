@@ -32,7 +32,7 @@ package struct HostPort: Sendable, Equatable {
         }
     }
 
-    /// As it is written in a setting.
+    /// The host and port in the form that settings use.
     package var text: String {
         guard let port else { return self.host }
         return self.host.contains(":") ? "[\(self.host)]:\(port)" : "\(self.host):\(port)"

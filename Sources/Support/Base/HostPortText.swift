@@ -7,7 +7,7 @@ package enum HostPortText {
         host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
-    /// Nil without an address.
+    /// Returns nil unless the address has an IP address and a port.
     package static func of(_ address: SocketAddress?) -> String? {
         guard let host = address?.ipAddress, let port = address?.port else { return nil }
         return Self.of(host, port)

@@ -3,7 +3,7 @@ package import NIOCore
 extension SocketAddress {
     /// Calls a closure with the IP address in network order: 4 or 16 bytes, none for a Unix socket.
     package func withIPBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
-        // Where the address is in sockaddr_in and sockaddr_in6, on all systems.
+        // The offsets of the address in sockaddr_in and sockaddr_in6 are the same on all systems.
         let place =
             switch self {
             case .v4: 4..<8
@@ -17,7 +17,7 @@ extension SocketAddress {
 }
 
 extension UnsafeRawBufferPointer {
-    /// The bytes of an IP address; of an IPv4 address mapped into IPv6 (::ffff:0:0/96), only its own 4.
+    /// These IP address bytes, reduced to the last 4 if they are an IPv4 address mapped into IPv6 (::ffff:0:0/96).
     package var unmappedIP: UnsafeRawBufferPointer {
         let isMapped = self.count == 16 && self[..<10].allSatisfy { $0 == 0 } && self[10] == 0xff && self[11] == 0xff
         return isMapped ? UnsafeRawBufferPointer(rebasing: self[12...]) : self

@@ -30,7 +30,8 @@ struct AttemptRound: Sendable {
         self.remaining = Array(servers.dropFirst())
     }
 
-    /// Adapts the attempt to what the server has asked for. Returns false if nothing is left to adapt.
+    /// Adapts the attempt to the server's refusal, for example with an older protocol. Returns false if no fallback is
+    /// left.
     mutating func fallBack(after failure: AttemptFailure) -> Bool {
         guard case .refused(let connAck) = failure else {
             return failure == .closed && (self.useNextDialect() || self.omitHealthWill())

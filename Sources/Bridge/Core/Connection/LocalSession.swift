@@ -39,8 +39,9 @@ package struct LocalSession: Sendable {
     private var pending: [UInt16: [String]] = [:]
     private var lastPacketID: UInt16 = 0
 
-    /// - Parameter subscriptions: those of the session after its CONNACK, including the markers.
-    /// - Parameter isRestored: the node has started from a backup. If the session is new, it was in another node's backup.
+    /// - Parameter subscriptions: the session's subscriptions after its CONNACK, including the markers.
+    /// - Parameter isRestored: the node has started from a backup. If the session is new here, the original session was
+    ///   in another node's backup.
     package init(_ plan: BridgePlan, subscriptions: [(filter: String, qos: QoS)], isRestored: Bool = false) {
         self.rules = plan.rules.outgoing.filters.map { Self.rule($0.filter, $0.qos, plan.configuration) }
         self.needsPairing = plan.sendsExactlyOnce
@@ -73,7 +74,7 @@ package struct LocalSession: Sendable {
 
         var wanted: [Subscription] = self.rules.map { Self.subscription($0) }
         if isRestored, subscriptions.isEmpty {
-            // That session has offered the retained messages, and the remote broker may have newer ones.
+            // The original session has already offered the retained messages, and the remote may have newer ones.
             for index in wanted.indices { wanted[index].retainHandling = .doNotSend }
             wanted += self.rules.map { Self.marker($0.marker) }
             for rule in self.rules { self.offered[Array(rule.filter.utf8)] = [rule.marker] }
@@ -84,7 +85,7 @@ package struct LocalSession: Sendable {
         self.unsubscribe(obsolete)
     }
 
-    /// Every change so far is stored.
+    /// Whether the local broker has acknowledged, and so stored, every subscription change.
     package var isSettled: Bool { self.pending.isEmpty }
 
     /// A QoS 2 message must not be sent before the pairing is stored, or a restart would release its identifier.
@@ -108,7 +109,7 @@ package struct LocalSession: Sendable {
         return nil
     }
 
-    /// The remote holds no stale QoS 2 identifiers. Repeated calls have no effect.
+    /// Stores the marker which says that the remote holds no stale QoS 2 identifiers. Repeated calls have no effect.
     package mutating func pair() {
         guard !self.maySend, !self.pending.values.contains([Self.pairedMarker]) else { return }
         self.subscribe([Self.marker(Self.pairedMarker)])
@@ -127,7 +128,8 @@ package struct LocalSession: Sendable {
 
     /// Records that the retained messages are offered to the remote broker.
     ///
-    /// - Returns: the filters whose rules have changed, and the others whose retained messages it may lack.
+    /// - Returns: the filters whose rules have changed, and the other filters whose retained messages the remote broker
+    ///   may lack.
     package mutating func offerRetained(doubt: RemoteSession.Doubt) -> (changed: [String], doubtful: [String]) {
         var resent: (changed: [String], doubtful: [String]) = ([], [])
         var added: [Subscription] = []

@@ -1,6 +1,6 @@
 /// The will that replaces a site's health message when its bridge disconnects, so that a dead site does not stay `ok`.
 enum OfflineHealth {
-    /// Has the fields of every health message.
+    /// Returns JSON with the same fields as any other health message.
     ///
     /// - Parameter time: when the connection began, in ISO 8601.
     static func payload(time: String) -> [UInt8] {

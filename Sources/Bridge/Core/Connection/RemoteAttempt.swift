@@ -26,7 +26,7 @@ package struct RemoteAttempt: Equatable, Sendable {
 
     package var server: ServerAddress
     package var dialect: Dialect
-    /// These apply to the will and to the other messages on the state topic.
+    /// The retain flag and QoS of the will and of the other messages on the state topic.
     package var retainsState: Bool
     package var stateQoS: QoS = .atLeastOnce
     /// The will goes to the health topic.

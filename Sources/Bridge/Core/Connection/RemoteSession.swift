@@ -1,7 +1,7 @@
 package import DunlinClient
 package import Protocol
 
-/// What a runner knows about the remote session, and what it still owes it, across connections.
+/// What a `BridgeRunner` knows about the remote session across connections, and what it must still send there.
 package struct RemoteSession: Sendable {
     package enum Action: Equatable, Sendable {
         /// The remote has kept the session, or its protocol version does not report that.

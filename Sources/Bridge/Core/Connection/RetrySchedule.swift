@@ -9,7 +9,7 @@ package struct RetrySchedule: Sendable {
         case fallBack
         case nextAddress
         case pause(TimeAmount)
-        /// Another client uses the same identifier, and is left alone for this long.
+        /// Another client uses the same client identifier. The bridge waits this long before it displaces that client.
         case yield(TimeAmount)
     }
 
@@ -22,10 +22,10 @@ package struct RetrySchedule: Sendable {
         package var isClosedByRemote: Bool = false
         /// A message was forwarded or rejected.
         package var hasProgress: Bool = false
-        /// A message may have caused the end. Identifying it takes several connections.
+        /// A message may have caused the disconnection. Identifying that message takes several connections.
         package var suspectsMessage: Bool = false
-        /// The next connection tries a later message. It follows at once, so that a recovery of the remote broker
-        /// is likely to be noticed with the oldest message, which keeps the order.
+        /// The next connection tries a later message (see `PoisonSearch`). It starts without backoff, so that a
+        /// recovering remote broker most likely gets the oldest message first, which preserves the order.
         package var seeksWitness: Bool = false
 
         package init(duration: TimeAmount) {
@@ -36,12 +36,12 @@ package struct RetrySchedule: Sendable {
     private static let firstPause: TimeAmount = .seconds(1)
     private static let stableDuration: TimeAmount = .seconds(10)
     private static let shortConnectionsMax: Int = 3
-    /// Enough to identify a message on which the remote closes the connection.
+    /// The number of connections that suffices to identify a message that makes the remote disconnect.
     private static let suspectConnectionsMax: Int = 10
     /// After this many rounds of closed connections, a server may have been replaced by an older one.
     private static let closedRoundsMax: Int = 10
 
-    /// The start of the first of the latest rounds in which no address was reached.
+    /// When the current series of rounds that reached no address began; nil if the remote has been reached since.
     package private(set) var networkFailingSince: NIODeadline?
 
     private let configuration: BridgeConfiguration

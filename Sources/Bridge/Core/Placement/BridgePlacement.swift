@@ -11,9 +11,9 @@ package struct BridgePlacement: Sendable {
     package enum Action: Hashable, Sendable {
         /// No node runs the bridge.
         case start
-        /// Start the bridge, because that node cannot reach the remote broker and this one can.
+        /// Start the bridge, because the named node cannot reach the remote broker and this node can.
         case takeOver(from: String)
-        /// Stop the bridge, because that node runs it too.
+        /// Stop the bridge, because the named node runs it too.
         case yield(to: String)
         /// Test whether the remote broker is reachable, and call `onProbe`.
         case probe

@@ -6,9 +6,9 @@ package import NIOCore
 package struct PeerActivityTracker: Sendable {
     /// What the cluster knows about members that are not healthy.
     package struct AbsentPeers: Sendable {
-        /// Suspected, declared dead, or not seen since this node started.
+        /// The members that are suspected, declared dead, or have not been seen since this node started.
         package var unreachable: Set<String>
-        /// Left, forgotten or proven dead. This overrides `unreachable`.
+        /// The members that have left, were forgotten or are proven dead. This set overrides `unreachable`.
         package var ended: Set<String>
         /// The members from before this node started, in any state.
         package var stored: Set<String>
@@ -21,7 +21,7 @@ package struct PeerActivityTracker: Sendable {
     }
 
     private static let responseTimeout: TimeAmount = .seconds(3)
-    /// Any one absent member has the same effect, so the others need not all be remembered.
+    /// Limits how many absent members are remembered. One absent member has the same effect as many.
     private static let absentMax: Int = 1_024
 
     package private(set) var activity: PeerActivity = PeerActivity()
@@ -34,7 +34,7 @@ package struct PeerActivityTracker: Sendable {
 
     /// - Parameters:
     ///   - isRunning: this node runs the bridge.
-    ///   - isEligible: whether a node may run it.
+    ///   - isEligible: whether the named node may run the bridge.
     package mutating func onPoll(
         isRunning: Bool,
         peers: [PlacementPeers.Peer],

@@ -6,7 +6,7 @@ package struct PlacementPeers: Sendable {
     package struct Response: Sendable {
         package var node: String
         package var bootEpoch: UInt64
-        /// By bridge name; nil if the member did not respond. Empty for a release without bridges.
+        /// The member's reports by bridge name; nil if it did not respond, and empty if its release has no bridges.
         package var reports: [String: PlacementReport]?
 
         package init(node: String, bootEpoch: UInt64, reports: [String: PlacementReport]?) {
@@ -19,9 +19,9 @@ package struct PlacementPeers: Sendable {
     /// One member's part in one bridge.
     package struct Peer: Sendable {
         package var node: String
-        /// Its latest report; nil if it has not responded since it started.
+        /// The member's latest report; nil if it has not responded since it started.
         package var report: PlacementReport?
-        /// Nil if it responded to the latest poll.
+        /// When the member first missed a poll; nil if it responded to the latest one.
         package var unresponsiveSince: NIODeadline?
 
         /// The report, unless it is outdated.

@@ -14,7 +14,7 @@ package struct PlacementReport: Codable, Hashable, Sendable {
     package var isAttached: Bool = false
     /// The bridge is connected to the remote broker.
     package var isConnected: Bool = false
-    /// How long every attempt to reach the remote broker has failed in the network.
+    /// For how many seconds network errors have failed every attempt to reach the remote broker.
     package var networkFailureSeconds: Int = 0
     /// The node's probe has reached the remote broker, and it is about to take over.
     package var reachesRemote: Bool = false

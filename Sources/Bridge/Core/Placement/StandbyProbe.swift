@@ -9,7 +9,7 @@ struct StandbyProbe: Sendable {
 
     private enum State: Sendable {
         case idle(until: NIODeadline)
-        /// The result no longer counts once the active node has recovered.
+        /// `counts` becomes false if the active node recovers meanwhile, and the result is then ignored.
         case probing(counts: Bool)
         case succeeded(at: NIODeadline)
     }
@@ -21,7 +21,8 @@ struct StandbyProbe: Sendable {
     private static let gracePeriod: TimeAmount = .seconds(5)
 
     private var state: State = .idle(until: .distantPast)
-    /// Doubles with each takeover that does not help, as when a load balancer accepts connections for a dead broker.
+    /// How long the active node must have been failing before this node probes. It doubles with each takeover that does
+    /// not help, as when a load balancer accepts connections for a dead broker.
     private var thresholdSeconds: Int = Self.failureSeconds.lowerBound
 
     var hasSucceeded: Bool {

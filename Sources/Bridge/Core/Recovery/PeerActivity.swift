@@ -6,11 +6,11 @@ package struct PeerActivity: Equatable, Sendable {
     package var hasPeers: Bool
     /// This process saw another node run the bridge before it started the current runner.
     package var isTakeover: Bool
-    /// Such a member is unreachable now, and has neither left, been forgotten, nor refused a connection.
+    /// A member that may run the bridge is unreachable, and has neither left, been forgotten, nor refused a connection.
     package var isPeerUnreachable: Bool
     /// Another node runs the bridge at the same time as this one.
     package var hasRival: Bool
-    /// When a member was last unreachable in that way, or ran the bridge at the same time as this node.
+    /// When `isPeerUnreachable` or `hasRival` was last true.
     package var lastContested: NIODeadline?
 
     /// The defaults describe a single node.

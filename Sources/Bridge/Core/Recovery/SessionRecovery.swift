@@ -8,7 +8,7 @@ import Support
 /// never loses a message, but duplicates it if it is then retransmitted. A copy therefore releases its own identifiers
 /// only if another copy may have reused them.
 ///
-/// While another copy may exist, new messages go at QoS 1, so that a copy that knows of no rival is safe too.
+/// While another copy may exist, new messages are sent at QoS 1. That also protects a copy that is unaware of this one.
 package struct SessionRecovery: Sendable {
     /// The local session at the start of a remote connection.
     package struct LocalState: Sendable {
@@ -110,9 +110,10 @@ package struct SessionRecovery: Sendable {
         )
     }
 
-    /// Why the current connection must not start QoS 2 exchanges, if so.
+    /// Why the current connection must not start QoS 2 exchanges; nil if it may.
     ///
-    /// It can return to QoS 2 without another sweep, because a connection of another copy would have displaced it.
+    /// The connection can return to QoS 2 without another sweep, because a connection from another copy of the session
+    /// would have displaced it.
     package func doubt(peers: PeerActivity) -> Doubt? {
         guard self.sendsExactlyOnce else { return nil }
         if self.connectedAt == nil { return .refusedSweep }

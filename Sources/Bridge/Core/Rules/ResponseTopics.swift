@@ -2,7 +2,7 @@
 struct ResponseTopics: Sendable {
     private let rules: [(here: RuleFilter, there: RuleFilter)]
 
-    /// - Parameter returning: the rules that responses take.
+    /// - Parameter returning: the rules of the direction in which responses travel.
     init(returning: TopicMap) {
         let rules: [(here: RuleFilter, there: RuleFilter)] = zip(returning.destinations, returning.sources).map {
             ($0, $1)
@@ -14,7 +14,7 @@ struct ResponseTopics: Sendable {
 
     /// Returns nil if the topic stays as it is.
     func map(_ topic: [UInt8]) -> [UInt8]? {
-        // Patterns take buffers, and keep no pointer.
+        // `RuleFilter` takes buffers, and keeps no pointer.
         topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> [UInt8]? in
             guard let (here, there) = self.rules.first(where: { $0.here.matches(topic) }) else { return nil }
             // With a rule such as `site7/#` as `#`, a requester may already have named the responder's topic.

@@ -91,7 +91,7 @@ public struct BridgeConfiguration: Hashable, Sendable {
 
     /// A remote topic with a retained `1` while the bridge is connected, and `0` otherwise.
     public var stateTopic: String?
-    /// A local topic with the same values.
+    /// A local topic with a retained `1` while the bridge is connected, and `0` otherwise.
     public var localStateTopic: String?
     /// The remote topic for the cluster's health, a retained JSON message that bypasses the queue; nil for none.
     public var healthTopic: String?

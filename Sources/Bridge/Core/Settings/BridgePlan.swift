@@ -12,7 +12,8 @@ package struct BridgePlan: Sendable {
     package var limits: BridgeLimits
     /// Settings that are valid but may not do what was intended.
     package let warnings: [String]
-    /// Equal on nodes with equivalent settings. It excludes the password, file paths and the source address.
+    /// A checksum that is equal on nodes with equivalent settings. It excludes the password, file paths and the source
+    /// address.
     package let fingerprint: String
 
     package init(_ configuration: BridgeConfiguration) throws(BridgeConfigurationError) {

@@ -7,7 +7,7 @@ public struct BridgeRule: Hashable, Sendable, ExpressibleByStringLiteral {
     /// The topics at the destination, with the same wildcards in the same order; nil to keep them unchanged.
     public var destination: String?
     public var qos: QoS
-    /// Filters for those of `topics` that the rule does not forward.
+    /// Filters for the topics that match `topics` but are not forwarded.
     public var except: [String] = []
 
     public init(_ topics: String, as destination: String? = nil, qos: QoS = .atLeastOnce) {

@@ -8,7 +8,7 @@ import Support
 struct SettingsLoop {
     /// A topic that gets shorter with each round trip stops matching the rules within this many.
     private static let roundTripsMax: Int = 32
-    /// Bounds the work for thousands of rules. Loops that it misses are found at run time.
+    /// Bounds the search when there are thousands of rules. Loops that the search misses are found at run time.
     private static let stepsMax: Int = 20_000
 
     private let bridges: [BridgeRules]

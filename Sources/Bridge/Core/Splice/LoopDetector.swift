@@ -7,7 +7,8 @@ import Protocol
 /// a user property. If that copy returns, every message gets the property for a while, and those that return are
 /// discarded.
 struct LoopDetector: Sendable {
-    /// A message whose repetitions are counted, until `lifetime` other messages have passed without one.
+    /// A message whose repetitions are counted. It is replaced once `lifetime` other messages pass without a
+    /// repetition.
     private struct Sample {
         let lifetime: Int
         var hash: UInt64 = 0
@@ -57,7 +58,7 @@ struct LoopDetector: Sendable {
         return hash
     }
 
-    /// Whether the message has passed here before.
+    /// Whether the message carries this detector's mark, which shows that it has passed through this bridge before.
     mutating func hasReturned(_ view: PublishView, in bytes: RawSpan, hash: UInt64, now: NIODeadline) -> Bool {
         guard !view.properties.isEmpty, !self.tested.isEmpty else { return false }
         let mark: [UInt8] = self.property(for: hash)
@@ -69,7 +70,7 @@ struct LoopDetector: Sendable {
         return true
     }
 
-    /// The encoded property that the message gets, if any.
+    /// The encoded user property to add to the message, if it is to be marked.
     mutating func mark(for hash: UInt64, now: NIODeadline) -> [UInt8]? {
         hash == self.suspect || now < self.marksAllUntil ? self.property(for: hash) : nil
     }
@@ -101,7 +102,7 @@ struct LoopDetector: Sendable {
         if now < sample.start + Self.repeatTime, now >= self.tested[sample.hash] ?? now { self.suspect = sample.hash }
     }
 
-    /// The value depends on the message, so an application that copies the property to another message is no loop.
+    /// The mark depends on the message, so an application that copies it to another message does not look like a loop.
     private func property(for hash: UInt64) -> [UInt8] {
         let value: String = String(hash ^ self.salt, radix: 16)
         return Self.propertyStart + [0, UInt8(value.utf8.count)] + value.utf8

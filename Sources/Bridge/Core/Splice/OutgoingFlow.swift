@@ -6,7 +6,8 @@ import Protocol
 /// A message that must wait is held here, so that the acknowledgements behind it can still be read. QoS 0
 /// messages are held separately, and overtake the others.
 struct OutgoingFlow {
-    /// The ping that precedes a message that is sent singly. Its response shows that no earlier packet causes a close.
+    /// The state of the ping that precedes a message that is sent alone. The response shows that no earlier packet made
+    /// the remote broker close the connection.
     enum Probe: Equatable {
         case unsent
         case waiting(until: NIODeadline)
@@ -15,9 +16,9 @@ struct OutgoingFlow {
         case responded
     }
 
-    /// Beyond this, the local broker is asked to wait.
+    /// When more bytes than this are held, the bridge applies backpressure to the local broker.
     private static let heldBytesHigh: Int = 1 << 20
-    /// Beyond this, QoS 0 messages are rejected, since no window limits them.
+    /// When more bytes of QoS 0 messages than this are held, further ones are rejected, since no window limits them.
     private static let heldBytesMax: Int = 4 << 20
 
     let limits: RemoteLimits
@@ -28,9 +29,9 @@ struct OutgoingFlow {
     var trialProbe: Probe = .unsent
     var fallback: QoSFallback = QoSFallback()
     var confirmation: RetainedConfirmation = RetainedConfirmation()
-    /// Identifiers of the splice's own packets. A message with one of them waits.
+    /// The packet identifiers of the splice's own requests. A message with one of these identifiers must wait.
     var reservedIDs: [UInt16] = []
-    /// The part of the window that the state topic occupies.
+    /// The number of window slots that the state and health messages occupy.
     var reservedSlots: Int = 0
     private(set) var window: Int = 1
     /// When to try the next held message again.
@@ -57,7 +58,7 @@ struct OutgoingFlow {
     var holdsMessages: Bool { !self.queued.isEmpty || !self.live.isEmpty }
     var isSending: Bool { self.holdsMessages || self.handshakes.count > 0 }
     var isIdle: Bool { self.handshakes.count == 0 && self.reservedIDs.isEmpty }
-    /// The window limits the other messages.
+    /// Whether too many QoS 0 messages are held. QoS 1 and 2 messages are already limited by the window.
     var isFull: Bool { self.live.byteCount > Self.heldBytesHigh }
     var hasFreeSlot: Bool { self.handshakes.count + self.reservedSlots < self.window && self.handshakes.hasRoom }
 
@@ -93,7 +94,7 @@ struct OutgoingFlow {
         if view.retain { self.confirmation.onHandled(now: effects.now) }
     }
 
-    /// Refused messages go before all that are held.
+    /// Queues previously refused messages for another attempt, ahead of all held messages.
     mutating func onRetry(_ packets: ByteBuffer) {
         self.queued.prepend(packets)
         self.handshakes.refused.awaitsRetry = false

@@ -10,7 +10,7 @@ struct OutgoingHandshakes {
     /// Unanswered PUBREL packets that followed no PUBLISH on this connection.
     private var separateReleases: Set<UInt16> = []
     var refused: RefusedMessages
-    /// The latest response refused this message. Some brokers close the connection after a refusal.
+    /// The message that the latest response refused, if any. Some brokers close the connection after a refusal.
     private var lastRefusal: (message: PoisonSearch.Identity, time: NIODeadline)?
     /// The position in the output after the latest accepted message.
     private var acceptedEnd: Int64 = 0
@@ -133,12 +133,14 @@ struct OutgoingHandshakes {
         self.queue.entries.filter { $0.awaits == .pubAck || $0.awaits == .pubRec }
     }
 
-    /// The network has carried more of the output that follows this position.
+    /// TCP has delivered more output, beyond `position`. Restarts the timeout if the oldest message was still in
+    /// transit.
     mutating func onTransmitted(from position: Int64) {
         if let oldest = self.queue.entries.first, oldest.outputEnd > position { self.resetTimeout() }
     }
 
-    /// A large incoming packet delays acknowledgements, but does not explain one that later ones have overtaken.
+    /// Restarts the timeout, because a large incoming packet delays acknowledgements. That does not apply if later
+    /// messages have been acknowledged before the oldest one.
     mutating func onLargePacket() {
         let isOvertaken: Bool = self.queue.entries.count > self.count && self.queue.entries.first?.awaits != .pubComp
         if !isOvertaken && self.hasRoom { self.resetTimeout() }

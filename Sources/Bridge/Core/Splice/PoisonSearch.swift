@@ -20,7 +20,7 @@ struct PoisonSearch: Sendable {
     static let closesConnection: String =
         "the remote broker closes the connection on receiving it; check its ACL and size limit"
     private static let attempts: Int = 3
-    /// Refused messages tend to come in groups, so this many are still sent singly after one is found.
+    /// Refused messages tend to come in groups, so this many further messages are sent singly after a rejection.
     private static let singlesAfterRejection: Int = 16
     private static let skipsMax: Int = 512
     private static let longestWait: TimeAmount = .minutes(10)
@@ -45,12 +45,12 @@ struct PoisonSearch: Sendable {
     private var skipped: Set<Identity> = []
     /// The messages that preceded the last accepted witness.
     private var overtaken: Set<Identity> = []
-    /// The timeouts of messages that were overtaken without being acknowledged.
+    /// How often each message has timed out, counted from when a later message was first acknowledged before it.
     private var timeouts: [Identity: Int] = [:]
 
     var sendsSingly: Bool { self.remainingSingles > 0 }
 
-    /// Why a message is to blame, if it is.
+    /// Why the message must be rejected; nil if it has not been blamed.
     func rejectionReason(on message: Identity) -> String? {
         if self.singleCloses >= Self.attempts && self.suspect == message { return Self.closesConnection }
         guard !self.timeouts.isEmpty, self.timeouts[message, default: 0] >= Self.attempts else { return nil }

@@ -15,9 +15,11 @@ struct RefusalSearch: Sendable {
         case retained([UInt8])
     }
 
-    /// Fewer than it takes to suspect a queued message or to give up a sweep.
+    /// The number of suspicious closes that start the trials. It is lower than the number that starts a `PoisonSearch`
+    /// or makes `SessionRecovery` give up a sweep.
     private static let closesMax: Int = 2
-    /// Each refusal costs a connection. Beyond this many, all trials pause after each, so that the queue drains.
+    /// Each refusal costs a connection. Once this many packets are withheld, all trials pause after each refusal, so
+    /// that the queue can drain.
     private static let refusalsMax: Int = 16
     private static let acceptedMax: Int = 4_096
     private static let reactionTime: TimeAmount = .seconds(10)
@@ -93,7 +95,7 @@ struct RefusalSearch: Sendable {
         if self.accepted.count < Self.acceptedMax { self.accepted.insert(subject) }
     }
 
-    /// Returns whether one of these packets may have caused the close.
+    /// Handles a closed connection. Returns whether a packet that is repeated on every connection may have caused it.
     mutating func onClose(hasPendingRequest: Bool, now: NIODeadline) -> Bool {
         guard let subject = self.trial.take() else {
             let isSuspicious: Bool = hasPendingRequest || now < self.suspiciousUntil
@@ -101,7 +103,7 @@ struct RefusalSearch: Sendable {
             self.accepted = []
             return isSuspicious
         }
-        // The first refusal takes two failed trials.
+        // The first packet to be withheld must fail two trials.
         guard exchange(&self.suspect, with: subject) == subject || !self.refused.isEmpty else { return true }
         let previous: TimeAmount? = self.refused.first { $0.subject == subject }?.pause
         let pause: TimeAmount = previous.map { min($0 * 4, Self.longestPause) } ?? Self.firstPause

@@ -12,13 +12,14 @@ struct RefusedMessages {
         let size: Int
         /// Nil if `PoisonSearch` has skipped the message.
         var reason: ReasonCode?
-        /// It has been requested from the local broker, or has been sent again.
+        /// The message has been requested from the local broker for a retry, or has been sent again.
         var isRetrying: Bool = false
-        /// It was refused again in this round before any message was accepted.
+        /// The message was refused again in this round, before any message was accepted.
         var isLeading: Bool = false
-        /// Another message has been accepted since its last refusal.
+        /// Another message has been accepted since this message was last refused.
         var isOvertaken: Bool = false
-        /// The rounds in which it was leading and then overtaken. A rate limit would let the first message pass.
+        /// The number of rounds in which the message was leading and then overtaken. Such a round rules out a rate
+        /// limit, which would let the first message pass.
         var strikes: Int = 0
 
         var mayBeTemporary: Bool { self.reason?.refusesMessage == false }
@@ -27,7 +28,7 @@ struct RefusedMessages {
     private static let firstPause: TimeAmount = .seconds(1)
     /// How long after a refusal later messages may follow. It covers the delay of the local broker.
     private static let lookaheadTime: TimeAmount = .milliseconds(100)
-    /// The local broker keeps messages in flight in memory.
+    /// Limits the total size of refused messages, because the local broker holds in-flight messages in memory.
     private static let bytesMax: Int = 8 << 20
 
     private let longestPause: TimeAmount
@@ -38,13 +39,13 @@ struct RefusedMessages {
     private var rounds: Int = 0
     private var lastRefusal: NIODeadline = .distantPast
     private var lookaheadEnd: NIODeadline = .distantPast
-    /// Limits the messages in flight after a refusal that may be temporary. It grows with each further one.
+    /// Limits the messages in flight after a refusal that may be temporary. It grows with each further refusal.
     private var lookaheadWindow: Int = .max
     /// Messages have been requested from the local broker, and must go before all others.
     var awaitsRetry: Bool = false
     /// If the oldest message is refused again, another follows it, because the remote broker may accept only some.
     private var triesAnother: Bool = false
-    /// What has happened in this round.
+    /// These three flags describe the current round.
     private var hasAccepted: Bool = false
     private var hasNewRefusal: Bool = false
     private var hasThrottled: Bool = false
@@ -55,7 +56,8 @@ struct RefusedMessages {
 
     var isEmpty: Bool { self.entries.isEmpty }
     var count: Int { self.entries.count }
-    /// No later message may be taken from the queue. A few are needed, however large they are.
+    /// Whether the size limit forbids taking more messages from the queue. At least four are allowed, whatever their
+    /// size, because blaming a message requires others.
     var isFull: Bool { self.bytes > Self.bytesMax && self.entries.count >= 4 }
     var deadline: NIODeadline { self.nextRound }
 
@@ -78,7 +80,8 @@ struct RefusedMessages {
     mutating func skip(_ packetID: UInt16, size: Int, now: NIODeadline) {
         self.append(Entry(packetID: packetID, size: size))
         self.lookaheadEnd = .distantFuture
-        // If no later message follows, the last of these takes its place. A single one waits for another.
+        // If no later message follows, the next round tries the last skipped message instead. A single skipped message
+        // waits longer for another to arrive.
         self.nextRound = now + (self.entries.count > 1 ? Self.firstPause : self.longestPause)
     }
 

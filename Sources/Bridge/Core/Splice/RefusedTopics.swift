@@ -44,13 +44,13 @@ struct RefusedTopics: Sendable {
     ///   not withheld if other messages on it are refused.
     mutating func onAccepted(topic: [UInt8], isSearching: Bool, now: NIODeadline) {
         self.entries[topic] = nil
-        // Forgetting old entries takes the lookups off the path of other messages again.
+        // Expire old entries, because other messages skip these lookups only while the table is empty.
         if let (old, entry) = self.entries.first, entry.until + Self.pauses.upperBound < now { self.entries[old] = nil }
         guard isSearching else { return }
         if self.permittedUntil.count >= Self.countMax { self.permittedUntil = [:] }
         self.permittedUntil[topic] = now + Self.permittedDuration
     }
 
-    /// The operator may have corrected the remote broker.
+    /// Stops withholding all topics, because the operator may have corrected the remote broker's settings.
     mutating func endPauses() { self.entries = [:] }
 }

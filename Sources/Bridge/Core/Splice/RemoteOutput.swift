@@ -5,7 +5,7 @@ import NIOCore
 struct RemoteOutput {
     /// Output is split so that the progress of a large message on a slow link is visible.
     private static let pieceBytes: Int = 32 << 10
-    /// Queued messages wait while this much has not reached the socket. It takes a second at 128 kbit/s.
+    /// Queued messages wait while this many bytes have not reached the socket. That is one second at 128 kbit/s.
     static let unwrittenMax: Int = 16 << 10
 
     var buffer: ByteBuffer = ByteBuffer()

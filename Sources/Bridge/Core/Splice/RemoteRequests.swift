@@ -16,7 +16,7 @@ struct RemoteRequests {
     /// The identifier that the local broker used most recently.
     var localPacketID: UInt16 = 0
     private let state: Publish?
-    /// Its payload is empty until the health is known.
+    /// The health message. Its payload is empty until the health is known.
     private var health: Publish?
     private var isHealthDue: Bool = false
     private var lastHealthPacketID: UInt16?

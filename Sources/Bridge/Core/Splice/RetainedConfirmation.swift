@@ -1,6 +1,7 @@
 import NIOCore
 
-/// Confirms with a ping that retained QoS 0 messages have reached the remote broker. Others are sent again later.
+/// Confirms with a ping that retained QoS 0 messages have reached the remote broker. Unconfirmed messages are sent
+/// again later.
 struct RetainedConfirmation {
     /// One ping confirms all messages handled within this time.
     private static let delay: TimeAmount = .seconds(1)
@@ -9,7 +10,7 @@ struct RetainedConfirmation {
     private var uncovered: Int = 0
     private var awaited: (ping: Int, count: Int)?
 
-    /// The oldest of these messages has been sent or rejected.
+    /// The next retained QoS 0 message has been sent or rejected.
     mutating func onHandled(now: NIODeadline) {
         self.uncovered += 1
         if self.awaited == nil { self.deadline = min(self.deadline, now + Self.delay) }

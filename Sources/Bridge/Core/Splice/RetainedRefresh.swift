@@ -3,8 +3,8 @@ import Protocol
 
 /// Decides when a bridge subscribes again to fetch the remote broker's retained messages, and recognizes them.
 ///
-/// They look like live retained messages. The subscription therefore waits until a resumed session's backlog has
-/// arrived. After that, the first retained message of each topic is the stored one.
+/// Stored retained messages look like newly published ones. The subscription therefore waits until a resumed session's
+/// backlog has arrived. After that, the first retained message of each topic is the stored one.
 struct RetainedRefresh {
     private static let quietTime: TimeAmount = .seconds(1)
     /// On a busy link, only retained messages postpone the subscription for longer than this.

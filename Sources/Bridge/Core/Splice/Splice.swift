@@ -41,7 +41,7 @@ package struct Splice {
     private var progress: SocketProgress = SocketProgress()
     private var localInput: SpliceInput = SpliceInput()
     private var remoteInput: SpliceInput = SpliceInput()
-    /// The calls of `onRemoteProgress` since the last one of `onRemoteBytes`.
+    /// The number of `onRemoteProgress` calls since the last `onRemoteBytes` call.
     private var undecodedKibibytes: Int = 0
     private var isLocalWritable: Bool = true
     private var isRemoteWritable: Bool = true
@@ -172,7 +172,7 @@ package struct Splice {
             self.effects.end(.remoteProtocolError(error.message))
         }
         if let reason: ReasonCode = self.effects.throttling.take() {
-            // The other codes need not concern the rate, and that of an idle bridge would be far too low a limit.
+            // Other reason codes may not concern the rate, and an idle bridge's rate would be far too low a limit.
             let rate: Int? = reason == .messageRateTooHigh ? max(self.outgoing.rateLimiter.measuredRate, 10) : nil
             self.effects.memory.throttle.halve(measuredRate: rate, now: now)
         }

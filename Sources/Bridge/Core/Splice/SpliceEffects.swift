@@ -7,7 +7,7 @@ package struct SpliceCounts: Equatable, Sendable {
     package var sent: Int = 0
     package var received: Int = 0
     package var rejected: Int = 0
-    /// Those of `rejected` that the shell has yet to move to the dead-letter queue.
+    /// How many of the rejected messages the shell has yet to move to the dead-letter queue.
     package var deadLetters: Int = 0
 }
 
@@ -16,7 +16,7 @@ package enum SpliceNotice: Equatable, Sendable {
     /// The remote broker has granted all subscriptions.
     case subscribed
     case unsubscribed([String])
-    /// The splice subscribes again later.
+    /// A subscription failed for this reason. The splice retries it later.
     case subscriptionFailed(String)
     /// Why packets are being withheld from the remote broker; nil if none are any more.
     case withholding(String?)
@@ -24,9 +24,9 @@ package enum SpliceNotice: Equatable, Sendable {
     case rejected(topic: String, size: Int, reason: String)
     /// A queued message is rejected. Once it is in the dead-letter queue, the local broker gets this acknowledgement.
     case deadLetter(Ack, reason: String)
-    /// The shell passes these messages in flight to `onRetry`.
+    /// The shell must fetch the in-flight messages with these packet identifiers and pass them to `onRetry`.
     case retry([UInt16])
-    /// Why the remote broker accepts no queued message; nil once it does.
+    /// Why the remote broker accepts no queued messages; nil once it accepts them again.
     case stalled(String?)
     /// A message on this topic has returned through other bridges. Reported at most once a minute.
     case loop(topic: String, until: NIODeadline)
@@ -35,7 +35,7 @@ package enum SpliceNotice: Equatable, Sendable {
     /// The remote broker's stored retained messages follow. They reach the local broker with a topic alias.
     case retainedRequested
     case retainedReceived
-    /// The remote broker has this many more of the retained QoS 0 messages.
+    /// This many more retained QoS 0 messages are confirmed to have reached the remote broker.
     case retainedConfirmed(Int)
     /// The local broker's response to a packet that the shell wrote.
     case localPacket(Packet)
@@ -61,7 +61,7 @@ struct SpliceEffects {
         self.remote.buffer.reclaimReadBytes()
     }
 
-    /// Only the first reason counts.
+    /// Ends the splice. If it has already ended, the first reason is kept.
     mutating func end(_ reason: SpliceEnding) {
         if self.ending == nil { self.ending = reason }
     }

@@ -4,7 +4,7 @@ import Protocol
 
 /// The last handler of a bridge's local or remote channel. Owned by the bridge's event loop.
 ///
-/// It keeps unread bytes and the fact of a close, so that nothing is lost between the handshake and the splice.
+/// It keeps unread bytes and remembers a close, so that nothing is lost between the handshake and the splice.
 final class BridgeEndpoint: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

@@ -7,8 +7,8 @@ import Protocol
 ///
 /// The queue is a second local session. It is opened only when needed, so that a takeover does not wait for it.
 final class DeadLetterConnection {
-    /// The delay while the session arrives, its next page is read, or the disk or the outgoing queue is full.
-    /// It grows while nothing moves.
+    /// The range of the retry delay, which applies while the session is being opened, its next page is being read, or
+    /// the disk or the outgoing queue is full. The delay grows while there is no progress.
     private static let pauses: ClosedRange<TimeAmount> = TimeAmount.milliseconds(20)...TimeAmount.seconds(1)
 
     private let name: String
@@ -31,7 +31,8 @@ final class DeadLetterConnection {
         self.logger = logger
     }
 
-    /// The bridge has another connection to its outgoing queue, on which the messages in flight are sent again.
+    /// Switches to another connection to the outgoing queue. Pending rejections are dropped, because the new connection
+    /// resends the messages in flight.
     func setOutgoing(_ connection: LocalConnection?) {
         self.outgoing = connection
         self.pending = []

@@ -3,20 +3,22 @@ import LocalBroker
 import NIOCore
 import Protocol
 
-/// A connection to a bridge's local session, parked until a splice uses it. Owned by the bridge's event loop.
+/// A connection to a bridge's local session. Owned by the bridge's event loop.
+///
+/// The connection is *parked* until a splice uses it: its window is zero, so the broker sends it no queued messages.
 final class LocalConnection {
     enum Event {
         /// The subscriptions are stored.
         case ready
         /// A subscription was refused. The connection remains usable.
         case problem(String)
-        /// With the reason from CONNACK or DISCONNECT, if there was one.
+        /// The connection has closed. The reason code is from CONNACK or DISCONNECT, if there was one.
         case closed(ReasonCode?)
     }
 
     let endpoint: BridgeEndpoint
     let link: BridgeSessionConnection
-    /// Both are nil until CONNACK.
+    /// `connAck` and `session` are nil until CONNACK arrives.
     private(set) var connAck: ConnAck?
     private(set) var session: LocalSession?
     private(set) var isReady: Bool = false

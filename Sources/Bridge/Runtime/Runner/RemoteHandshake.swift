@@ -15,7 +15,8 @@ final class RemoteHandshake: TransportDelegate {
         case failed(AttemptFailure)
     }
 
-    /// A proxy without an upstream, or a TLS 1.3 server that rejects the certificate, closes just after accepting.
+    /// How long a probe's connection must stay open. A proxy without an upstream, or a TLS 1.3 server that rejects the
+    /// certificate, closes just after accepting.
     private static let probeDuration: TimeAmount = .seconds(1)
 
     /// A CONNECT was sent without a response, to any of the host's addresses.
@@ -24,7 +25,7 @@ final class RemoteHandshake: TransportDelegate {
     private let server: ServerAddress
     private let eventLoop: any EventLoop
     private var connect: Connect?
-    /// Nil after the end.
+    /// Nil once the attempt has finished or was cancelled.
     private var completion: ((Outcome) -> Void)?
     private var preparation: BackgroundWork<(BridgeCredentials, ResolvedAddresses)>?
     private var target: (transport: ClientTransport, addresses: ResolvedAddresses)?

@@ -4,7 +4,7 @@ import LocalBroker
 /// Sends a bridge's retained messages again when the remote broker may lack them. It outlasts connections.
 struct RetainedOffers {
     private let rules: BridgeRules
-    /// The filters that wait for the remote broker's retained messages, which may be the newer ones.
+    /// The filters whose retained messages are resent only after the remote broker's have arrived, which may be newer.
     private var waiting: [String] = []
 
     init(rules: BridgeRules) {

@@ -14,7 +14,7 @@ final class RunnerReporter: Sendable {
         /// Why packets are withheld from the remote. This outlasts connections.
         var refusal: String?
         var doubt: SessionRecovery.Doubt?
-        /// Why the remote broker accepts no queued message. This outlasts connections too.
+        /// Why the remote broker accepts no queued messages. This outlasts connections.
         var stall: String?
         var hasAttemptFailed: Bool = false
         var loop: (problem: String, until: NIODeadline)?

@@ -321,7 +321,8 @@ final class RunnerShell {
         )
     }
 
-    /// The remote broker's values for the outgoing topics were ignored, so they are read again after the backlog.
+    /// Fetches the remote broker's retained messages again once the outgoing backlog has drained. Until then, those on
+    /// outgoing topics are ignored.
     private func refreshAfterBacklog(_ local: LocalConnection) {
         self.refreshTimer?.cancel()
         self.refreshTimer = self.after(.seconds(1)) {
@@ -363,7 +364,7 @@ final class RunnerShell {
         case .retainedConfirmed(let count):
             local.link.confirmRetained(count: count)
         case .retry:
-            // `SpliceShell` responds to it.
+            // `SpliceShell` handles this notice.
             break
         case .localPacket(let packet):
             local.onPacket(packet)

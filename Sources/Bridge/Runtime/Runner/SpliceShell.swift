@@ -45,7 +45,7 @@ final class SpliceShell {
     private let remote: BridgeEndpoint
     private let counters: BridgeCounters
     private let eventLoop: any EventLoop
-    /// Nil after the end.
+    /// Nil once the splice has ended.
     private var onEvent: ((Event) -> Void)?
     private var window: Int = 0
     private(set) var isSending: Bool = false
