@@ -452,7 +452,7 @@ final class RouteObserver: BrokerObserver {
         }
     }
 
-    /// On the link loop.
+    /// Passes the collected changes to the links. It runs on the link loop.
     private func pass() {
         let hub = self.links.value.hub
         let scaled: TimeAmount = min(Self.busyIntervalMax, Self.busyIntervalPerPeer * hub.peers.count)

@@ -7,7 +7,7 @@ package struct ClusterStatus: Sendable, Equatable {
     package var totals = LinkTotals()
     /// When the link certificate expires, in seconds since the Unix epoch; nil without one.
     package var certificateExpirySeconds: Int?
-    /// By name.
+    /// The statistics of each peer's links, sorted by peer name.
     package var links: [LinkStatistics] = []
     package var outbox: [OutboxStatus] = []
     package var adoptions: [AdoptionStatus] = []

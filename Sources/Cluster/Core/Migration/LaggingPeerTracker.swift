@@ -16,7 +16,7 @@ import NIOCore
 ///   │── taken ───────────────────▶│                            ╳  the session rejects the peer's messages
 ///   │                             │◀──────────── backlog ──────│  the link is restored
 ///   │◀── ready ───────────────────│
-///   │── cut ──────────────────────────────────────────────────▶│
+///   │── markerRequest ────────────────────────────────────────▶│
 ///   │◀───────────────────────────────────────────── marker ────│  the peer's later messages are paused
 ///   │                             │◀───────────── marker ──────│
 ///   │◀── residual ────────────────│                               the session accepts the peer's messages

@@ -18,7 +18,7 @@ package import NIOCore
 ///   │◀───────────────────────────── response: no session ──────│
 ///   │◀── subscriptions ───────────│  the old connection is closed
 ///   │   (subscribes)              │
-///   │── cut ─────────────────────▶│── (sent to all) ──────────▶│  "send your marker"
+///   │── markerRequest ───────────▶│── (sent to all) ──────────▶│  "send your marker"
 ///   │◀── marker ──────────────────│◀───────────── marker ──────│  once its publishers see the new routes
 ///   │── marker ──────────────────▶│
 ///   │◀────────────────────────────────────────── marker ───────│

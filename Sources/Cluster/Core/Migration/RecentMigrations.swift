@@ -12,7 +12,7 @@ struct RecentMigrations: Sendable {
     private var older: [NodeID: [String: OfferedSession]] = [:]
     /// By source and client, the sessions for which the source's replica may still have an unreachable peer's backlog.
     private var postponed: [String: [String: (migration: UInt64, session: OfferedSession)]] = [:]
-    /// The same sessions, including those that are forgotten or postponed.
+    /// The clients of all sessions that have arrived recently, including sessions that are forgotten or postponed.
     private var arrived: (recent: Set<String>, older: Set<String>) = ([], [])
     private var since = NIODeadline.uptimeNanoseconds(0)
 
@@ -32,7 +32,7 @@ struct RecentMigrations: Sendable {
         self.arrived.recent.contains(clientID) || self.arrived.older.contains(clientID)
     }
 
-    /// The client has connected to that node again, so the session is back there.
+    /// The client has connected to `source` again, so the session is back there.
     mutating func forget(_ clientID: String, from source: NodeID) {
         if self.recent.isEmpty, self.older.isEmpty, self.postponed.isEmpty { return }
         self.recent[source]?[clientID] = nil

@@ -6,7 +6,7 @@ package struct ResidualDelivery: Sendable {
     package enum Destination: Hashable, Sendable {
         case linked
         case unlinked
-        /// Its process has ended, or its sessions have failed over.
+        /// The destination's process has ended, or its sessions have failed over.
         case lost
     }
 
@@ -24,7 +24,7 @@ package struct ResidualDelivery: Sendable {
         self.deadline = nil
     }
 
-    /// Call it regularly once the session has left.
+    /// Whether to stop waiting for the destination's confirmation. Call it regularly once the session has left.
     package mutating func hasFailed(_ destination: Destination, now: NIODeadline) -> Bool {
         guard let deadline: NIODeadline = self.deadline, destination != .lost else { return true }
         if destination == .unlinked { self.deadline = now + Self.responseTimeout }

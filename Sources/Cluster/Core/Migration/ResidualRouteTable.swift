@@ -24,16 +24,19 @@ struct ResidualRouteTable: Sendable {
 
     /// A peer gets this long to learn an orphaned session's current routes before its marker is requested.
     static let orphanInterval: TimeAmount = .milliseconds(1_500)
-    /// Further sessions get empty backlogs, so their lagging peers' messages are lost.
+    /// The maximum number of sessions with residual routes. Further sessions get empty backlogs, so their lagging
+    /// peers' messages are lost.
     private static let countMax: Int = 100_000
-    /// Orphans do not count. Beyond this, a backlog is redirected to the session.
+    /// The maximum number of entries for one client, not counting orphaned ones. Beyond this limit, a backlog is
+    /// redirected to the session.
     private static let countPerClientMax: Int = 16
 
     private var residualRoutes: [ClaimKey: ResidualRoutes] = [:]
-    /// By the number of the earlier migration.
+    /// The keys of the routes, by the number of the earlier migration that brought each session here.
     private var keysByMigration: [UInt64: ClaimKey] = [:]
     private var countsByClient: [String: Int] = [:]
-    /// By the number under which their markers are requested. An entry outlives its routes until the next check.
+    /// The keys of the orphaned routes, by the claim number under which their markers are requested. An entry outlives
+    /// its routes until the next check.
     private(set) var orphans: [UInt64: ClaimKey] = [:]
     private var linkedAtLastCheck: Set<String> = []
     /// When to call `takeMarkerRequests`.
@@ -110,7 +113,8 @@ struct ResidualRouteTable: Sendable {
         self.nextDeadline = self.nextDeadline ?? now + Self.orphanInterval
     }
 
-    /// Requests are repeated, because a peer ignores them until it has this node's subscription table.
+    /// Returns the marker requests to send now. Requests are repeated, because a peer ignores them until it has this
+    /// node's subscription table.
     mutating func takeMarkerRequests(linked: Set<String>, now: NIODeadline) -> [(number: UInt64, node: NodeID)] {
         guard let due = self.nextDeadline, due <= now else { return [] }
         let ready: Set<String> = self.linkedAtLastCheck.intersection(linked)

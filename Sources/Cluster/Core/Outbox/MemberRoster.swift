@@ -2,11 +2,11 @@
 package struct MemberRoster: Hashable, Sendable {
     /// For the same process, a later case overrides an earlier one.
     package enum State: UInt8, Sendable {
-        /// It had no persistent subscriptions when this node last saw it.
+        /// The member had no persistent subscriptions when this node last saw it.
         case idle
-        /// It may have persistent sessions.
+        /// The member may have persistent sessions.
         case active
-        /// Other nodes have its sessions, or the operator has given them up.
+        /// Other nodes have the member's sessions, or the operator has abandoned them.
         case released
     }
 

@@ -2,11 +2,12 @@ package import NIOCore
 
 /// Decides how long new messages wait for a member that returns from a network partition after its backlog has ended.
 ///
-/// Its earlier messages are in the adopted sessions, and reach it only by their merge.
+/// The member's earlier messages are in the sessions that other nodes have adopted, and reach it only when those
+/// sessions are merged with its own.
 package struct MergeWait: Hashable, Sendable {
     /// Merges begin within this time of the link's start, or of each other.
     private static let quietTime: TimeAmount = .milliseconds(700)
-    /// The merge of one deep queue must not hold up other subscribers for longer.
+    /// The longest wait, so that the merge of one deep queue does not delay other subscribers indefinitely.
     private static let timeMax: TimeAmount = .seconds(10)
 
     private let deadline: NIODeadline

@@ -6,9 +6,9 @@ package struct OutboxReport: Hashable, Sendable {
 
     /// The node has a data directory.
     package var isDurable: Bool
-    /// It may still redirect messages, so sessions must keep their ledgers.
+    /// The node may still redirect messages, so sessions must keep their ledgers.
     package var hasMessages: Bool
-    /// The members in its roster that it is not linked with.
+    /// The members in the node's roster that it is not linked with.
     package var absent: [MemberRoster.Entry]
 
     package init(isDurable: Bool, hasMessages: Bool, absent: [MemberRoster.Entry]) {

@@ -8,14 +8,14 @@ package struct SegmentProgress: Hashable, Sendable {
         /// Only the outbox has the messages. They are *late* unless their member has been linked since they were
         /// published.
         case queued(isLate: Bool)
-        /// A link has them too, up to this position of its outlet.
+        /// A link also has the messages, up to this position of its outlet.
         case sent(through: UInt64)
         case confirmed
-        /// The member will not receive them.
+        /// The member will not receive the messages.
         case abandoned
     }
 
-    /// A place where sessions may be that a redirection does not reach.
+    /// A node or promoted replica that may have sessions, but that a redirection cannot reach.
     package enum Gap: Hashable, Sendable {
         case member(String)
         /// An absent member of which some sessions have been recovered from an old replica.
@@ -80,7 +80,8 @@ package struct SegmentProgress: Hashable, Sendable {
         if self.awaitsMember { self.direct = .queued(isLate: true) }
     }
 
-    /// The member's sessions are elsewhere. A link reassigns the shares in its own copy.
+    /// Stops sending to the member, because its sessions are elsewhere. If a link has a copy of the messages, the link
+    /// reassigns those for share groups.
     package mutating func abandon() {
         guard self.awaitsMember else { return }
         self.reassignsShares = self.isQueued
@@ -109,7 +110,7 @@ package struct SegmentProgress: Hashable, Sendable {
 
     // MARK: Storage
 
-    /// The stage, boot epoch and name.
+    /// The stored form of the progress: the next step, followed by the member's boot epoch and name.
     package var label: String {
         "\(self.awaitsMember ? "send" : self.reassignsShares ? "reassign" : "redirect") \(self.member.epoch) \(self.member.name)"
     }

@@ -23,7 +23,7 @@ package struct ReplicaComparison: Hashable, Sendable {
     /// The page ends the table.
     package var isLast: Bool
 
-    /// - Parameter changes: those of the frame.
+    /// - Parameter changes: the changes in the frame that carried the comparison.
     /// - Throws: `malformed` if they are anything but keys of the table.
     init(
         _ comparison: ReplicationMessage.Comparison,

@@ -36,8 +36,8 @@ package struct ReplicaPlacement: Sendable {
         }
     }
 
-    /// How long a better choice must persist before it is used, unless it adds a zone. A new replica is a full
-    /// transfer.
+    /// How long a better choice must persist before it is used, unless it adds a zone. Changes are delayed because a
+    /// new replica requires a full transfer.
     package static let changeTime = TimeAmount.seconds(30)
     /// How long a member that has failed as a replica node ranks last, and the longest pause before it is asked again.
     package static let avoidTime = TimeAmount.seconds(30)
@@ -68,12 +68,12 @@ package struct ReplicaPlacement: Sendable {
         self.count = count
     }
 
-    /// Whether a member can still have the replicas that it had at the last call of `onMembers`.
+    /// Whether a member may still hold the replicas that it had at the last call of `onMembers`.
     func retainsReplicas(_ member: Member) -> Bool {
         self.members.contains { $0.name == member.name && [member.epoch, member.previousEpoch].contains($0.epoch) }
     }
 
-    /// All other members that are alive, in any order. Call it whenever one of them has changed.
+    /// Sets the list of all other live members, in any order. Call it whenever one of them has changed.
     package mutating func onMembers(_ members: [Member], now: NIODeadline) {
         // A new process may accept replicas, even if it has restarted before it was missed.
         let epochs = Dictionary(self.members.map { ($0.name, $0.epoch) }) { $1 }
@@ -120,7 +120,8 @@ package struct ReplicaPlacement: Sendable {
         self.unresponsive = self.unresponsive.filter { now - $0.value < Self.avoidTime }
         self.refusing = self.refusing.filter { now - $0.value.until < Self.repetitionTime }
         let fitting = self.members.filter(self.fits)
-        // A replica node stays chosen while its link is briefly down. If that lasts, its sender gives it up.
+        // A replica node stays chosen while its link is briefly down. If the outage lasts, its `ReplicaSender` gives
+        // up.
         self.chosen.removeAll { name in !fitting.contains { $0.name == name } }
         let ready: [Member] = fitting.filter { (member: Member) -> Bool in
             let isRefusing: Bool = now < self.refusing[member.name]?.until ?? now
@@ -152,13 +153,13 @@ package struct ReplicaPlacement: Sendable {
         members.contains { $0.hasReplicas && $0.hasStorage && $0.isLinked }
     }
 
-    /// Whether as many replicas on other members would span more zones than those on these members do.
+    /// Whether the same number of replicas could span more zones than the replicas on the named members do.
     package func couldSpanMoreZones(than names: [String]) -> Bool {
         let possible: Int = self.zoneCount(of: self.members.filter(self.fits).map(\.name))
         return self.zoneCount(of: names) < min(possible, names.count, self.count)
     }
 
-    /// Does not count the primary's zone.
+    /// The number of zones that the named members are in, not counting the primary's zone.
     private func zoneCount(of names: [String]) -> Int {
         Set(self.members.lazy.filter { $0.zone != self.primary.zone && names.contains($0.name) }.map(\.zone)).count
     }
@@ -169,7 +170,7 @@ package struct ReplicaPlacement: Sendable {
         member.hasReplicas && (member.hasStorage || !self.primary.hasStorage)
     }
 
-    /// One member of each other zone comes before a second one of any.
+    /// Reorders the members so that one from each zone other than the primary's precedes all the rest.
     private func spread(_ members: [Member]) -> [Member] {
         var zones: Set = [self.primary.zone]
         let first = members.filter { zones.insert($0.zone).inserted }

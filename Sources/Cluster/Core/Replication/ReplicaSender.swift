@@ -20,7 +20,8 @@ package struct ReplicaSender: Sendable {
         package var bytesMax = 8 << 20
         /// Longer batches are sent in several frames.
         package var frameBytes = 256 << 10
-        /// The same while a replica is filled. Each frame is acknowledged, so a slow link does not appear unresponsive.
+        /// The frame size limit while a replica is being filled. Each frame is acknowledged, so a slow link does not
+        /// appear unresponsive.
         package var fillFrameBytes: Int = 32 << 10
         /// The most rows in a page of the usual size.
         package var pageCountMax = 1_000
@@ -29,7 +30,8 @@ package struct ReplicaSender: Sendable {
         package var responseTimeout = TimeAmount.seconds(2)
         /// How long a batch may stay unconfirmed if the replica node responds, but too slowly.
         package var lagMax = TimeAmount.seconds(4)
-        /// The same while a replica is filled and no client waits for it. Creating its database takes about 20 syncs.
+        /// Replaces `lagMax` while a replica is being filled and no client waits for it. Creating the replica's
+        /// database takes about 20 disk syncs.
         package var fillLagMax: TimeAmount = .seconds(60)
         /// How long the first connection may take. No client waits for the replica yet.
         package var connectMax = TimeAmount.seconds(10)
@@ -73,7 +75,7 @@ package struct ReplicaSender: Sendable {
         var position: ReplicaPosition
         var message: ReplicationMessage
         var since: NIODeadline
-        /// A batch without changes takes memory, too.
+        /// Includes a fixed overhead, because a batch without changes also takes memory.
         var bytes: Int { self.message.changes.readableBytes + 64 }
     }
 

@@ -14,13 +14,13 @@ package import NIOCore
 ///
 /// ```text
 /// storage writer            primary's link loop              replica node
-///   │                             │◀── copied: no replica ─────│  `ReplicaPlacement` has selected the node
-///   │── page 1 ──────────────────▶│── copy ───────────────────▶│  starts an empty replica
-///   │── batch 7 ─────────────────▶│── copy ───────────────────▶│  nothing waits for this replica yet
-///   │── last page ───────────────▶│── copy ───────────────────▶│  the replica is complete
-///   │                             │◀── copied ─────────────────│  and now in sync
-///   │── batch 8 ─────────────────▶│── copy ───────────────────▶│
-///   │◀── released ────────────────│◀── copied ─────────────────│  PUBACKs for batch 8 go out
+///   │                             │◀── replicated: none ───────│  `ReplicaPlacement` has selected the node
+///   │── page 1 ──────────────────▶│── replication ────────────▶│  starts an empty replica
+///   │── batch 7 ─────────────────▶│── replication ────────────▶│  nothing waits for this replica yet
+///   │── last page ───────────────▶│── replication ────────────▶│  the replica is complete
+///   │                             │◀── replicated ─────────────│  and now in sync
+///   │── batch 8 ─────────────────▶│── replication ────────────▶│
+///   │◀── released ────────────────│◀── replicated ─────────────│  PUBACKs for batch 8 go out
 /// ```
 ///
 /// Each attempt to build a replica is a *generation*, with its own `ReplicaSender`. On the replica node,
@@ -113,9 +113,10 @@ package struct ReplicaSet: Sendable {
 
     // MARK: Events
 
-    /// All other members that are alive.
+    /// Sets the list of all other live members.
     package mutating func onMembers(_ members: [ReplicaPlacement.Member], now: NIODeadline) -> [Instruction] {
-        // A replaced machine can leave its connection half-open, so that does not show that the replica is gone.
+        // A replaced machine can leave its connection half-open, so the connection does not show that its replica is
+        // gone.
         let retained = members.filter(self.placement.retainsReplicas).map(\.name)
         self.placement.onMembers(members, now: now)
         var instructions: [Instruction] = []
@@ -137,7 +138,7 @@ package struct ReplicaSet: Sendable {
         self.forEach(now) { $0.generation == generation ? $0.onRead(page, now: now) : [] }
     }
 
-    /// A *copied* frame has arrived on the current connection to this member.
+    /// A `replicated` frame has arrived on the current connection to this member.
     ///
     /// - Throws: `LinkError` if the connection must be closed.
     package mutating func onResponse(

@@ -49,7 +49,7 @@ enum ChangeKind: UInt8 {
     /// Deletes a session with its subscriptions, deliveries, receipts and will.
     case endSession = 14
 
-    /// Those of the upper four bits that are defined for this kind.
+    /// The flags that this kind may set in the upper four bits of the change's first byte.
     var flags: UInt8 {
         switch self {
         case .putSession, .putSubscription, .putWill: ChangeFlag.hasOptional

@@ -57,7 +57,7 @@ package struct ReplicationMessage: Hashable, Sendable {
         private static let last: UInt8 = 0x20
 
         fileprivate var byte: UInt8 {
-            // The kinds of changes that put a value have the same order.
+            // A table's index equals the `ChangeKind` that puts a value into that table.
             let table = UInt8(ReplicatedChanges.tables.firstIndex(of: self.table) ?? 0)
             return table | (self.isFirst ? Self.first : 0) | (self.isLast ? Self.last : 0)
         }
@@ -75,7 +75,7 @@ package struct ReplicationMessage: Hashable, Sendable {
         }
     }
 
-    /// 0 if the primary has another replica node, and this replica is to be deleted.
+    /// The replica's generation, or 0 if the primary has chosen another replica node and this replica is to be deleted.
     package var generation: UInt64
     /// The batch number or, for a page or comparison, that of the preceding batch.
     package var batch: UInt64
@@ -85,7 +85,7 @@ package struct ReplicationMessage: Hashable, Sendable {
     package var comparison: Comparison?
     /// The next frame continues the changes.
     package var hasMore: Bool
-    /// In the form of `ReplicatedChanges`, or a part of that.
+    /// The changes in the encoding of `ReplicatedChanges`, or one part of them.
     package var changes: ByteBuffer
 
     package init(
@@ -156,7 +156,7 @@ package struct ReplicationMessage: Hashable, Sendable {
 
 /// Why a node has no replica of a primary.
 package enum ReplicaRefusal: UInt8, Hashable, Sendable {
-    /// There is none yet, or only one of another boot epoch.
+    /// The node has no replica yet, or only one from another boot epoch of the primary.
     case noReplica = 0
     case missingBatch = 1
     /// The disk is nearly full or failing.

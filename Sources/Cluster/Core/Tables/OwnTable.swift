@@ -55,7 +55,8 @@ package struct OwnTable: Sendable {
 
     /// - Parameters:
     ///   - logMax: the log of a large table keeps at least this many changes, and at most twice as many.
-    ///   - logBytesMax: the same for the total size of their filters. The limit that is reached first applies.
+    ///   - logBytesMax: the log keeps filters of this total size, and at most twice that size. The limit that is
+    ///     reached first applies.
     package init(logMax: Int = 16_384, logBytesMax: Int = 4 << 20) {
         self.logMax = logMax
         self.logBytesMax = logBytesMax

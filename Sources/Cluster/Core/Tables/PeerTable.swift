@@ -39,7 +39,7 @@ package struct PeerTable: Sendable {
         TableState(sequence: self.sequence, count: UInt64(self.count), digest: self.digest)
     }
 
-    /// The interest in a filter.
+    /// The `TableChange.interest` of a filter, or nil if the peer has no subscriber for it.
     package subscript(filter: [UInt8]) -> UInt8? { self.entries[filter] }
 
     /// The connection has ended, and with it any snapshot that was requested or arriving.

@@ -1,6 +1,6 @@
 /// Splits a snapshot of this node's table into frames for one peer. They are created as the socket accepts them.
 package struct SnapshotCursor: Sendable {
-    /// The peer processes a frame in one step, and its clients wait meanwhile.
+    /// Frames are kept small, because the peer processes each in one step while its clients wait.
     private static let bytesMax = 32 << 10
 
     private let sequence: UInt64

@@ -11,7 +11,7 @@ package struct TableBarrier<Waiter> {
         var waiter: Waiter
     }
 
-    /// In the order of both their sequence numbers and their deadlines, as both only grow.
+    /// The waiters, sorted by both sequence number and deadline, because neither ever decreases.
     private var entries: [Entry] = []
 
     package init() {}

@@ -104,7 +104,7 @@ final class ClusterHost: LinkHost {
         let routes = all.map { entry in
             var route = RouteChange(entry)
             if peer.isAbsent, entry.isShared {
-                // Other members of the group come first.
+                // Prefer the group's members on other nodes to those of an absent peer.
                 route.interest?.online = 0
                 route.interest?.offline = .unreachable
             }
@@ -163,8 +163,8 @@ final class ClusterHost: LinkHost {
     var retainedCount: Int { self.retained.count }
 
     func retainedDigests() -> [UInt64] {
-        // This removes expired messages. A promoted replica uses its primary's clock, which does not apply to its
-        // host's.
+        // Computing the digests removes expired messages. A promoted replica passes 0, because it uses its primary's
+        // clock, which does not apply to its host's store.
         let now = self.sharedRetained == nil ? self.broker.nowMilliseconds : 0
         return self.retained.digests(nowMilliseconds: now)
     }

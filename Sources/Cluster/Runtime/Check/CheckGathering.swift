@@ -5,9 +5,9 @@ import NIOCore
 package struct CheckResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case report(CheckReport)
-        /// It did not respond in time.
+        /// The member did not respond in time.
         case unresponsive
-        /// There is no link to it; with the reason if one is known.
+        /// There is no link to the member. The reason is included if it is known.
         case unlinked(reason: String?)
     }
 

@@ -38,7 +38,7 @@ package struct ClusterCheck: Sendable {
 
     // MARK: Rounds
 
-    /// - Parameter responses: the asking node's own response first.
+    /// - Parameter responses: one round's responses, beginning with that of the asking node.
     package mutating func add(_ responses: [CheckResponse]) {
         self.responses = responses
         for (node, report) in self.reports {

@@ -5,7 +5,7 @@ package struct AdoptionStatus: Sendable, Equatable {
     package var primary: String
     /// Nil until the replica has been promoted.
     package var sessionsLeft: Int?
-    /// The pages of the queues that are still arriving.
+    /// The bytes received so far for the queues that are still arriving in pages.
     package var receivedBytes: Int
 
     package init(primary: String, sessionsLeft: Int?, receivedBytes: Int) {

@@ -6,7 +6,7 @@ import Support
 /// When other nodes were last heard, for `--failover-replay`.
 extension ClusterService {
     package struct Contacts: Sendable {
-        /// On the broker's clock, for present and recent processes.
+        /// The time of the last contact with each current or recent process, on the broker's clock.
         package var times: [ReplaySubscriber.Process: UInt64] = [:]
         /// The processes that are peers, and those among them that respond to heartbeats.
         package var peers: Set<ReplaySubscriber.Process> = []

@@ -23,9 +23,9 @@ extension ClusterService {
         await self.broker.peerRoutesApplied()
     }
 
-    /// Adopts the sessions of unreachable nodes whose replicas are here, so that a drain hands them on.
+    /// Adopts the sessions of unreachable nodes whose replicas are here, so that a drain migrates them to other nodes.
     ///
-    /// - Parameter timeout: is extended while queues are moving in pages.
+    /// - Parameter timeout: the time limit, which is extended while queues are moving in pages.
     package func finishFailovers(within timeout: TimeAmount) async {
         guard !self.replicaTags.isEmpty else { return }
         let start: NIODeadline = self.loop.now
@@ -49,7 +49,7 @@ extension ClusterService {
         await self.run { Set(self.state.value.failover.records.absent.keys) } ?? []
     }
 
-    /// The peers that have reported whether they have a data directory.
+    /// Whether each peer has a data directory, for the peers that have reported it.
     package func peerStorage() async -> [String: Bool] {
         await self.run { self.state.value.hub.peers.compactMapValues(\.hasStorage) } ?? [:]
     }
@@ -64,7 +64,7 @@ extension ClusterService {
         await self.run { self.state.value.failover.forget(name) }
     }
 
-    /// Returns early if the task is cancelled.
+    /// Polls `condition` on the link loop until it holds, the timeout passes or the task is cancelled.
     func wait(atMost timeout: TimeAmount, until condition: @escaping @Sendable (Links) -> Bool) async {
         let deadline: NIODeadline = self.loop.now + timeout
         var delay: TimeAmount = .zero

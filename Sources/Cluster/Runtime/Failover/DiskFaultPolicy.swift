@@ -16,18 +16,20 @@ package struct DiskFaultPolicy: Sendable {
     }
 
     package static let interval: Duration = .milliseconds(500)
-    /// A single failed write, which is retried after a second, must not cost the partner its replica.
+    /// How long storage must fail before replicas are refused. A single failed write, which is retried after a second,
+    /// must not leave the other node of a pair without its replica.
     private static let refusalDelay: Duration = .seconds(2)
     private static let stepAsideDelay: Duration = .seconds(15)
-    /// Counting checks instead of time gives a process that was suspended its chance to recover.
+    /// How many checks must follow the refusal before the node stops. Counting checks instead of time lets a process
+    /// that was suspended recover first.
     private static let refusingChecksMin: Int = 8
 
-    /// Nil while replicas are accepted.
+    /// The number of checks since the node began to refuse replicas; nil while it accepts them.
     private var refusingChecks: Int?
 
     package init() {}
 
-    /// Call it once per `interval`, from the start of a fault until it has been told that storage works again.
+    /// Call it once per `interval`, from the start of a fault until it has been called with `.working`.
     package mutating func onCheck(_ health: StorageHealth, hasInSyncReplica: Bool) -> Action {
         switch health {
         case .working: return self.refusingChecks.take() == nil ? .none : .acceptReplicas

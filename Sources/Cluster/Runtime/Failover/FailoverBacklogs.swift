@@ -87,7 +87,7 @@ final class FailoverBacklogs {
 
     /// Redirects the backlogs of promoted replicas that ended without completing their failover and will not return.
     private func retireDeadPromotedReplicas() {
-        // Otherwise their sessions may be at a node to which this one has no routes.
+        // Wait until this node has routes to every node that may have the promoted replicas' sessions.
         guard !self.failover.hasUnresponsiveMembers, self.failover.core.promotedReplicaRecords.isEmpty,
             self.failover.routesToAllSessions
         else { return }
@@ -154,7 +154,7 @@ final class FailoverBacklogs {
         return shares ?? ByteBuffer()
     }
 
-    /// All redundant backlogs together get the memory of one link, however many hosts have been replaced.
+    /// Limits all redundant backlogs together to the memory of one link, however many hosts have been replaced.
     private func limitRedundantBacklogs() {
         var bytes: Int = 0
         for (name, absent) in self.hub.absentPeers.filter(\.value.state.isDelivered).sorted(by: {
@@ -184,7 +184,8 @@ final class FailoverBacklogs {
         }
     }
 
-    /// The backlogs do not become redundant, because the members may still have their sessions.
+    /// Redirects the backlogs of members whose failover may have been forgotten. The backlogs do not become redundant,
+    /// because the members may still have their sessions.
     private func redirectForPossibleFailovers() {
         let now: NIODeadline = self.hub.loop.now
         let due: [NodeID] = self.possibleFailovers.filter { $0.value <= now }.keys.sorted()
@@ -260,7 +261,8 @@ final class FailoverBacklogs {
         return Int(clamping: self.hub.absentPeers.values.reduce(overdue) { $0 + $1.unsafeMessages })
     }
 
-    /// The total of such messages for dead members since this node started. The broker counts those due to timeouts.
+    /// The total number of `unsafeMessages` for dead members since this node started. The broker counts the messages
+    /// that became unsafe through a timeout.
     var unsafeTotal: UInt64 {
         self.countUnsafe()
         return self.unsafeCounted

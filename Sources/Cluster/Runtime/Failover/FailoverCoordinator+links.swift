@@ -56,7 +56,7 @@ extension FailoverCoordinator: PeerLifecycle {
         }
         let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
         self.onProvenDead(process)
-        // Sessions may have left it without this node's knowledge.
+        // Sessions may have migrated away from the member without this node's knowledge.
         let mayBePartitioned: Bool =
             self.outbox?.isDurable == true
             && (self.hasUnresponsiveMembers || self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat))

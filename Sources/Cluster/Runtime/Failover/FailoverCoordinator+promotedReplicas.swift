@@ -21,7 +21,8 @@ extension FailoverCoordinator {
             return
         }
         self.onDisturbance()
-        // All nodes must choose the same replica. One that does not know the primary's setting assumes its own.
+        // All nodes must choose the same replica. A node that does not know the primary's replica count assumes that it
+        // equals its own.
         let count: Int = self.replicaCount(notice.primary.name)
         let hasSeveralReplicas: Bool = count == 0 ? self.wantsSeveralReplicas : count > 1
         switch self.core.admit(notice, at: host, hasSeveralReplicas: hasSeveralReplicas) {
@@ -30,7 +31,7 @@ extension FailoverCoordinator {
         case .standBy: return
         case .outdated: return self.dismissPromotedReplicas(at: host)
         }
-        // It was promoted while its host was unreachable from here, and may have handed over sessions already.
+        // The replica was promoted while its host was unreachable from here, and may already have handed over sessions.
         if self.hub.peers[host]?.hasAnnouncedState == false,
             self.hub.absentPeers[notice.primary.name]?.state.isAdopted == false
         {
@@ -68,7 +69,8 @@ extension FailoverCoordinator {
         } else if !promotedReplica.isOver {
             self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
         } else {
-            // Its host has been declared dead, and from now on no news of that host would end the wait for it.
+            // The old promoted replica's host has been declared dead, and no later event about that host would end the
+            // wait for the replica.
             self.losePromotedReplica(node.name)
         }
     }
@@ -103,7 +105,7 @@ extension FailoverCoordinator {
             self.observer?.promotedReplicaDismissed(node.name)
         }
         self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
-        // Its host may have been declared dead earlier.
+        // The promoted replica's host may have been declared dead earlier.
         self.losePromotedReplica(node.name)
         if isDone { self.finish(node.name, of: primary, wasLinked: wasLinked) }
         if self.hub.absentPeers[node.name] == nil { self.core.promotedReplicas[primary] = nil }
@@ -239,8 +241,8 @@ extension FailoverCoordinator {
         self.core.promotedReplicas[primary].map { !$0.isOver } ?? false
     }
 
-    /// Whether a promoted replica takes over the messages for this process. An old one may lack sessions that are on
-    /// the member's disk, so the member keeps its backlog, and the replica is merely another peer.
+    /// Whether a promoted replica takes over the messages for this process. A stale replica may lack sessions that are
+    /// on the member's disk, so the member then keeps its backlog, and the replica is merely another peer.
     func inheritsBacklog(of process: NodeID) -> Bool {
         self.core.promotedReplicas[process].map { !$0.isOver && !$0.notice.mayBeStale } ?? false
     }
@@ -304,7 +306,7 @@ extension FailoverCoordinator {
             + self.unreportedPeers
     }
 
-    /// Those of them that are peers.
+    /// The `unreportedMembers` that are currently peers.
     var unreportedPeers: [NodeID] {
         self.hub.peers.values.filter { peer in
             !peer.hasAnnouncedState && !self.isPromotedReplica(peer.name)
@@ -441,7 +443,8 @@ extension FailoverCoordinator {
         }
     }
 
-    /// An old replica has a backlog of its own. It will not return, so jobs must not wait there.
+    /// Reassigns the share group messages in a stale promoted replica's own backlog. The replica will not return, so
+    /// they must not wait there.
     private func withdrawShares(from promotedReplica: String) {
         self.hub.collect(forAbsent: promotedReplica)
         guard let absent: AbsentPeer = self.hub.absentPeers[promotedReplica], var sender: LinkSender = absent.sender
@@ -489,7 +492,7 @@ extension FailoverCoordinator {
         var outlet: PeerOutlet?
         if let peer = self.hub.peers[promotedReplica] {
             guard self.hub.absentPeers[primary.name]?.outlet == nil else {
-                // It has not inherited the member's outlet.
+                // The promoted replica has not inherited the primary's outlet.
                 return self.hub.memberDeparted(name: promotedReplica, epoch: peer.epoch, hasLeft: true)
             }
             outlet = self.hub.surrender(peer)

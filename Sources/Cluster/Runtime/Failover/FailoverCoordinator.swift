@@ -33,7 +33,7 @@ final class FailoverCoordinator {
     var orphaned: [NodeID: AbsentPeer] = [:]
     /// Set while a restarted node waits to learn whether its sessions were adopted.
     var startupCheck: StartupFailoverCheck?
-    /// Set if they were.
+    /// Set if another node has adopted this node's stored sessions.
     var adoptionNotice: AdoptionNotice?
     /// Whether a replicating member has started without stored sessions.
     var startedEmpty: (String) -> Bool = { _ in false }
@@ -44,7 +44,8 @@ final class FailoverCoordinator {
     /// This node's own replication; nil until it has begun.
     var replication: () -> ReplicaStatus? = { nil }
     var isMerging: () -> Bool = { false }
-    /// An adoption can take minutes and, unlike a merge, cancels no will. Postponed wills do not wait for it.
+    /// Whether sessions are being adopted. An adoption can take minutes and, unlike a merge, cancels no will, so
+    /// postponed wills do not wait for it.
     var isAdopting: () -> Bool = { false }
     /// Whether a backlog is still being forwarded to a migrated session.
     var isForwarding: () -> Bool = { false }
@@ -52,9 +53,9 @@ final class FailoverCoordinator {
     /// The boot epochs of processes that are proven dead, and when their postponed wills are released.
     private var provenDeaths: [UInt64: NIODeadline] = [:]
     /// The members that were absent when a peer returned from a network partition. That peer may have adopted their
-    /// sessions while they were still running on this side, so its replicas count as old.
+    /// sessions while they were still running on this side, so its replicas count as stale.
     var absentAtPartitionEnd: Set<String> = []
-    /// When the sessions that the latest link has brought together must have been merged.
+    /// The time by which any duplicate sessions that the latest link has revealed must have been merged.
     private var mergeDeadline: NIODeadline = .distantFuture
     /// Set in a promoted replica that has been without routes to some sessions of other members.
     var hasLackedRoutes: Bool = false
@@ -83,7 +84,7 @@ final class FailoverCoordinator {
 
     // MARK: Events
 
-    /// Members from before a restart count as absent until they are linked.
+    /// Restores the stored state at startup. Members from before the restart count as absent until they are linked.
     func onStart(of broker: Broker) {
         self.records.restore(broker.storedMemberRecords, known: broker.storedMembers)
         let outbox = OutboxCoordinator(self, broker: broker)
@@ -146,15 +147,15 @@ final class FailoverCoordinator {
             ? now + Self.promotedReplicaTimeout : nil
     }
 
-    /// The process may have ended long ago behind a partition, and its clients may be connected again. Their
-    /// provisional sessions must therefore be merged before any postponed will is released.
+    /// A process is proven dead. It may have ended long ago behind a partition, and its clients may be connected again.
+    /// Their provisional sessions must therefore be merged before any postponed will is released.
     func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
         guard !self.isPromotedReplica(node.name) else { return }
         if hasLeft { self.core.onLeft(node.name, now: self.hub.loop.now) }
         self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergeTimeout
     }
 
-    /// A member was declared dead before this node had proof of it.
+    /// Records proof of death for a member that was declared dead earlier.
     func confirmDeath(of node: NodeID) {
         guard let absent = self.hub.absentPeers[node.name], absent.epoch == node.epoch, !absent.state.isDead else {
             return
@@ -267,7 +268,7 @@ final class FailoverCoordinator {
             }
     }
 
-    /// Makes all peers respond, for `canLeave`.
+    /// Sends a heartbeat to every peer, so that `canLeave` can tell which of them respond.
     func probePeers() {
         for peer in self.hub.peers.values { peer.outgoing.onHeartbeat(now: self.hub.loop.now) }
     }

@@ -1,7 +1,7 @@
 import LocalBroker
 
-/// Stores since when the node has been serving alone. If its directory turns out to be retired, only older data is set
-/// aside.
+/// Stores the time since which the node has been serving without any peer. If its data directory turns out to be
+/// retired, only the data from before that time is set aside.
 struct IsolationRecorder {
     /// Covers the time until a network partition is noticed.
     private static let detectionSeconds: UInt64 = 60
@@ -24,8 +24,8 @@ struct IsolationRecorder {
             secondsAgo: exchange(&self.wasLinked, with: isLinked) ? Self.detectionSeconds : 0
         )
         self.start = isLinked ? nil : now.earliest(self.start ?? now)
-        // A host that boots with a date in the past cannot tell old messages from new ones, so it stores none
-        // needlessly.
+        // Store the time only when it is needed, because a host that boots with a date in the past cannot tell old
+        // messages from new ones.
         guard self.hasHadMembers, self.start != self.stored, isLinked || broker.hasServed else { return }
         self.stored = self.start
         broker.storeIsolation(self.start)

@@ -18,7 +18,8 @@ final class MemberRecordKeeper {
     private static let catchUpTime: TimeAmount = .hours(1)
     /// How long a new data directory must be in use before it counts as permanent.
     private static let establishTime: TimeAmount = .hours(24)
-    /// Each costs two stored rows for every session that ends.
+    /// The maximum number of absent members that the broker is told of. Each costs two stored rows for every session
+    /// that ends.
     private static let watchedMembersMax: Int = 4
 
     private unowned let failover: FailoverCoordinator
@@ -32,7 +33,7 @@ final class MemberRecordKeeper {
     private var awaitedUntil: NIODeadline = .distantPast
     private var hasRenewedID: Bool = false
     private lazy var isolation: IsolationRecorder = IsolationRecorder(self.failover.broker)
-    /// Called at most once.
+    /// Called at most once, when a peer refuses this node's data directory.
     var onOwnDataRetired: (() -> Void)?
 
     init(_ failover: FailoverCoordinator) {

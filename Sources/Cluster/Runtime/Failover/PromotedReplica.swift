@@ -30,19 +30,20 @@ final class PromotedReplica: Sendable {
         var activePromotions: [NodeID: LinkHello.FailoverRecord]
         var wantsSeveralReplicas: Bool = false
         var processOrders: [String: ProcessOrder]
-        /// The host's current ones, which may have been rotated or renewed since it started.
+        /// The host's current credentials, which may have been rotated or renewed since it started.
         var credentials: LinkCredentials
-        /// Where sessions may be that the host cannot reach.
+        /// The nodes and promoted replicas that may have sessions, but that the host cannot reach.
         var gaps: Set<SegmentProgress.Gap>
     }
 
-    /// How long it waits for the other nodes' subscriptions before it responds to claims.
+    /// How long a promoted replica waits for the other nodes' subscriptions before it responds to claims.
     private static let syncTimeMax = TimeAmount.seconds(1)
-    /// The same if it has wills. A member links with it only after declaring the primary dead, and that member's
-    /// subscribers would otherwise miss them. Together with the will barrier, this stays below the time for which
-    /// claims wait for a promoted replica.
+    /// Replaces `syncTimeMax` if the promoted replica has wills. A member links with it only after declaring the
+    /// primary dead, and that member's subscribers would otherwise miss the wills. Together with the will barrier, this
+    /// stays below the time for which claims wait for a promoted replica.
     private static let syncTimeMaxForWills = TimeAmount.seconds(3)
-    /// How long adoption waits for all members to link with it, which each does once it has declared the primary dead.
+    /// How long adoption waits for all members to link with the promoted replica. Each member does so once it has
+    /// declared the primary dead.
     private static let agreementTimeMax: TimeAmount = .seconds(5)
     /// The limit for one round of handing over sessions. Rounds are repeated until no session is left.
     private static let roundTimeMax = TimeAmount.minutes(1)
@@ -128,7 +129,8 @@ final class PromotedReplica: Sendable {
         if !isInSync || self.notice.mayBeStale {
             await self.cluster.run { [cluster] in cluster.state.value.failover.hasLackedRoutes = true }
         }
-        // It is stopping, and without links the wills would reach no subscriber.
+        // A cancelled task means that the promoted replica is stopping. Without links, its wills would reach no
+        // subscriber.
         guard !Task.isCancelled else { return }
         if self.notice.isPrimaryDead {
             await self.broker.acceptClients()
@@ -151,7 +153,7 @@ final class PromotedReplica: Sendable {
         while !Task.isCancelled {
             let (_, left) = await self.cluster.handOffSessions(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
-            // Lagging peers may still send backlogs that it must forward.
+            // Lagging peers may still send backlogs that the promoted replica must forward.
             let isIdle: Bool = await self.cluster.isIdle
             if await self.cluster.moveOutbox(to: host), isIdle { return }
             guard await self.cluster.pause(for: Self.pause) else { return }

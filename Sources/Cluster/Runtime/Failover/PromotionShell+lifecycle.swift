@@ -7,14 +7,15 @@ import Support
 
 /// The life of a promoted replica: it is started, hands over its sessions, and is stopped.
 extension PromotionShell {
-    /// The write may be waiting for an absent replica node, or for the disk space that the promoted replica occupies.
+    /// How long to wait for the failover record to be stored before the replica is deleted anyway. The write may be
+    /// waiting for an absent replica node, or for the disk space that the promoted replica occupies.
     private static let recordTimeMax: TimeAmount = .seconds(2)
 
     func beginPromotion(_ primary: NodeID, isPrimaryDead: Bool) {
         let promoted = Promotion(clients: self.hostedReplicas.clients(of: primary.name), isPrimaryDead: isPrimaryDead)
         self.promoted[primary] = promoted
-        // A primary that returns before the promotion has finished must keep its sessions, because nothing else has
-        // their routes. No batch is claimed until then, so the two copies are merged.
+        // A primary that returns before the promotion has finished must keep its sessions, because no other node has
+        // their routes. The record therefore reports batch 0 until then, so that the two copies are merged.
         self.failover.core.promoting[primary] = LinkHello.FailoverRecord(
             epoch: primary.epoch,
             batch: 0,

@@ -51,17 +51,17 @@ import Support
 final class PromotionShell {
     /// A replica that is promoted, or about to be.
     final class Promotion {
-        /// The clients that had sessions in it.
+        /// The clients that had sessions in the replica.
         let clients: ClientIndex
         var isPrimaryDead: Bool
         var replica: StoredReplica?
         var promotedReplica: PromotedReplica?
-        /// Its sessions are to be handed over to this node.
+        /// The replica's sessions are to be handed over to this node.
         var isAdopting: Bool = false
-        /// It has the other nodes' subscription tables, or has waited long enough for them.
+        /// The promoted replica has the other nodes' subscription tables, or has waited long enough for them.
         var isServing = false
         var handoff: Task<Void, Never>?
-        /// All its sessions have migrated to this node or others.
+        /// All of the replica's sessions have migrated to this node or others.
         var isHandedOff = false
         var isClosing = false
         var ending: Task<Void, Never>?
@@ -146,7 +146,8 @@ final class PromotionShell {
 
     func onAlive(_ node: NodeID) {
         guard !self.failover.isPromotedReplica(node.name) else { return }
-        // An adoption has used up that replica, and the member may fail again before it sends a new list.
+        // The adopter's replica was deleted after the failover, and the member may fail again before it sends a new
+        // list of replica nodes.
         if let adopter: String = self.failover.core.adopters[node.name] {
             self.order.onNoReplica(of: node, at: adopter)
         }
@@ -225,7 +226,7 @@ final class PromotionShell {
         self.send(.failoverRecords(failoverRecords), to: peer)
     }
 
-    /// Tells all peers which replicas are here if that has changed, and a newly linked one in any case.
+    /// Announces the replicas on this node: to all peers if they have changed, and to a newly linked peer in any case.
     private func announceReplicas(to newPeer: String? = nil) {
         let held: [NodeID] = self.heldReplicas
         let before: [NodeID]? = self.failover.core.heldReplicas.updateValue(
@@ -335,8 +336,8 @@ final class PromotionShell {
         self.decide()
         self.announceReplicas()
         for promoted in self.promoted.values { promoted.promotedReplica?.follow(self.view) }
-        // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail
-        // meanwhile.
+        // Record the adoption as soon as the replica is empty. It can stay promoted for a long time to forward an
+        // unreachable node's backlog, and this host may fail meanwhile.
         for (primary, promoted) in self.promoted where promoted.handoff != nil && !promoted.isClosing {
             if promoted.promotedReplica?.sessionCount == 0 { self.failover.members.onAdopted(primary) }
         }

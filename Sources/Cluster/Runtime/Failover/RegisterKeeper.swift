@@ -99,7 +99,7 @@ final class RegisterKeeper {
         let before = self.register
         self.register.merge(received, ownName: own.name)
         for (name, entry) in self.register.changes(since: before).entries.sorted(by: { $0.key < $1.key }) {
-            // The operator cannot have meant a later process.
+            // Ignore the entry if the member has restarted since, because the operator forgot only the earlier process.
             guard entry.isForgotten, self.failover.outbox?.members.roster[name]?.node.epoch ?? 0 <= entry.epoch else {
                 continue
             }

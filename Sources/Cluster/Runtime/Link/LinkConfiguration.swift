@@ -17,14 +17,15 @@ package struct LinkConfiguration: Sendable {
     package var heartbeatInterval = TimeAmount.seconds(1)
     /// A link that receives nothing for this long is closed and reopened. Gossip decides whether the member is alive.
     package var idleMax = TimeAmount.milliseconds(2_500)
-    /// How long a member that is declared dead while its link is responsive has to refute that.
+    /// How long a member gets to refute being declared dead while its link is still responsive.
     package var refutationMax = TimeAmount.milliseconds(500)
     /// How long a member that is alive but unreachable may apply backpressure to QoS 1 and 2 publishers once its queue
     /// is full. Afterwards the outbox takes the messages or, without one, the queue is dropped and counted.
     package var stallMax = TimeAmount.seconds(30)
     /// How long an initiator may take to authenticate and send its hello, and an acceptor to respond.
     package var helloTimeout = TimeAmount.seconds(5)
-    /// Short, as the next attempt soon follows: the network may be back a moment later.
+    /// The timeout of a connection attempt. It is short, because the network may recover at any moment and the next
+    /// attempt follows soon.
     package var connectTimeout = TimeAmount.milliseconds(1_500)
     /// `relayDelay` is how long a connection attempt may take before other members are asked to relay the link.
     /// `deathCheckMax` is how long they may take to reach a peer that appears to be dead.

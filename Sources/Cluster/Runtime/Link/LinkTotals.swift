@@ -2,14 +2,14 @@ import DunlinClusterCore
 
 /// The totals of all links of a node, including those to members that are gone.
 package struct LinkTotals: Hashable, Sendable {
-    /// Members with both links open, and all others.
+    /// The number of members with both links open (`connected`), and the number of all other members (`missing`).
     package var connected = 0
     package var missing = 0
     /// Members whose queues are so full that publishers get backpressure.
     package var congested = 0
     package var queuedMessages = 0
     package var queuedBytes = 0
-    /// The sums of the counters. Its other fields have no meaning.
+    /// The sums of the links' counters. The other fields of this value have no meaning.
     package var sums = LinkStatistics()
     package var failures = LinkFailures()
 

@@ -1,12 +1,14 @@
 /// The sizes that determine which queues move in pages, and how large the pages are.
 package struct PagingSettings: Hashable, Sendable {
-    /// A smaller queue always moves *inline*, as part of the session state.
+    /// A queue below this size always moves *inline*, as part of the session state.
     package var queueBytesMin: Int = 4 << 10
     /// Larger queues move inline while the total in transit to one peer stays below this.
     package var inlineBytesMax: Int = 256 << 10
-    /// A promoted replica deletes the pages that its host has stored, unless this many times the queue's size is free.
+    /// A promoted replica deletes the pages that its host has stored, unless the free disk space is at least this
+    /// multiple of the queue's size.
     package var ampleSpaceFactor: Int = 16
-    /// If the free space is unknown, it deletes them from this size.
+    /// If the free space is unknown, a promoted replica deletes the stored pages of queues that have at least this
+    /// size.
     package var releaseBytesMin: Int = (64 << 20) + 1
     package var firstPageBytes: Int = 8 << 10
     package var pageBytesMin: Int = 2 << 10

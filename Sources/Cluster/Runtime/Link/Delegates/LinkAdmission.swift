@@ -19,7 +19,7 @@ protocol LinkAdmission: AnyObject {
     /// Whether a process is refused because its data directory was replaced or forgotten.
     func hasRetiredData(_ node: NodeID) -> Bool
 
-    /// A peer has refused this node for that reason.
+    /// A peer has refused this node because this node's data directory was replaced or forgotten.
     func onOwnDataRetired()
 
     /// A peer has sent the retired directories that it knows.

@@ -48,7 +48,7 @@ final class LinkWorkers {
     /// Starts a job on another loop, and calls `done` on the link loop.
     ///
     /// - Parameter done: may be released on the other loop, so it must not retain objects of the link loop.
-    /// - Returns: false if it is the link loop's turn. Nothing was started then.
+    /// - Returns: false, without starting the job, if it is the link loop's turn to run it.
     func start<Output: Sendable>(
         _ job: @escaping @Sendable (LinkWorker) -> Output,
         done: @escaping (Output) -> Void

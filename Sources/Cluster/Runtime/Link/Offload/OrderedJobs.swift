@@ -13,7 +13,8 @@ final class OrderedJobs<Output: Sendable> {
         case finished(Output)
     }
 
-    /// The least that an entry counts towards the window. A few bytes can keep a large buffer alive.
+    /// The minimum size that an entry counts towards `LinkWorkers.windowBytes`, because a few bytes can keep a large
+    /// buffer alive.
     private static var entryBytesMin: Int { 16 << 10 }
 
     private let workers: LinkWorkers
@@ -85,7 +86,8 @@ final class OrderedJobs<Output: Sendable> {
         }
     }
 
-    /// A stalled loop must not hold up the connection, which also carries heartbeats and other shards' messages.
+    /// Schedules overdue jobs to run on this loop. A stalled loop must not block the connection, which also carries
+    /// heartbeats and other shards' messages.
     private func armTimer() {
         guard !exchange(&self.isTimerArmed, with: true) else { return }
         let number: UInt64 = self.nextNumber

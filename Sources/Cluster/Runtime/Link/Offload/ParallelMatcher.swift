@@ -9,9 +9,9 @@ final class ParallelMatcher {
     /// Consecutive frames that make up one job.
     private struct Group: Sendable {
         var frames: [LinkFrame] = []
-        /// By frame; empty if the group was not matched.
+        /// The matched subscribers for each frame; empty if the group was not matched.
         var routed: [RoutedBatch?] = []
-        /// What was added to the expiry times in `routed`.
+        /// The offset that was added to the expiry times in `routed`.
         var expiryShift: Int64 = 0
     }
 

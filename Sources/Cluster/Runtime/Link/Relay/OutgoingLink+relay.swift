@@ -35,7 +35,8 @@ extension OutgoingLink {
         }
     }
 
-    /// A successful connection is usually established at once. If this one takes longer, relays are asked as well.
+    /// Asks relays too if the direct attempt is still pending after `relayDelay`. A successful connection is usually
+    /// established at once.
     func callRelay(ifStill handler: OutgoingLinkHandler) {
         let delay = self.hub.configuration.relayDelay
         self.hub.loop.assumeIsolated().scheduleTask(in: delay) { [weak self, weak handler] in
@@ -46,8 +47,9 @@ extension OutgoingLink {
         }
     }
 
-    /// The peer appears to be dead. That is certain if another process of it has responded. If its address only refuses
-    /// connections, a firewall may be the cause, so relays are asked, and the peer is dead if none reaches it either.
+    /// The peer appears to be dead. That is certain if a different process has responded under its name. If its address
+    /// only refuses connections, a firewall may be the cause, so relays are asked, and the peer is dead if none reaches
+    /// it either.
     func onProofOfDeath(isCertain: Bool) {
         guard !isCertain else { return self.hub.confirmDead(name: self.name, epoch: self.epoch) }
         let deadline = self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.deathCheckMax) {
@@ -91,7 +93,7 @@ extension OutgoingLink {
             target: self.name,
             targetEpoch: self.epoch
         )
-        // Twice the time of a connection, as the relay has to reach the peer before it responds.
+        // Allow time for two connections, because the relay has to reach the peer before it responds.
         let timeout = configuration.connectTimeout + configuration.connectTimeout
         let initiator = RelayInitiator(relay: name, call: call, timeout: timeout, link: self)
         self.relayCall = initiator

@@ -10,7 +10,8 @@ struct FailureLog: Sendable {
     private var lines: [String: WindowedRateLimit] = [:]
     private(set) var count: UInt64 = 0
 
-    /// - Returns: how many failures to log in one line, with those since the last line; nil for no line.
+    /// - Returns: the number of failures since the last log line, including this one; nil if nothing is to be logged
+    ///   now.
     mutating func onFailure(of address: String, now: NIODeadline) -> Int? {
         self.count += 1
         var address = address

@@ -11,30 +11,31 @@ import NIOSSL
 package struct LinkCredentials: Sendable {
     /// How the two ends of a link authenticate each other.
     package enum Kind: Hashable, Sendable {
-        /// They do not, and links are restricted to private addresses.
+        /// The ends do not authenticate, and links are restricted to private addresses.
         case none
-        /// With a cluster key that both have.
+        /// Both ends have the same cluster key.
         case keys
-        /// With certificates from the cluster's certificate authority.
+        /// Both ends present certificates from the cluster's certificate authority.
         case certificates
     }
 
     /// One TLS context with which an initiator can open a link.
     struct Opening: Sendable {
         let context: NIOSSLContext
-        /// For the log.
+        /// The name of the key or certificate in log messages.
         let name: String
     }
 
     package let kind: Kind
-    /// For links that are accepted; nil without protection.
+    /// The TLS context for accepted links; nil if links do not use TLS.
     let acceptorContext: NIOSSLContext?
-    /// For links that this node opens, in the order in which they are tried; empty without protection.
+    /// The TLS contexts for links that this node opens, in the order in which they are tried; empty if links do not use
+    /// TLS.
     let openings: [Opening]
     /// When this node's certificate expires, in seconds since the Unix epoch; nil without one.
     package let expirySeconds: Int?
 
-    /// No protection.
+    /// Links use neither authentication nor encryption.
     package static let none = LinkCredentials(kind: .none, acceptorContext: nil, openings: [])
 
     var isProtected: Bool { self.kind != .none }

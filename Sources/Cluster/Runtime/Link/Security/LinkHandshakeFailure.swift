@@ -13,7 +13,7 @@ enum LinkHandshakeFailure {
 
     // MARK: The acceptor
 
-    /// Also happens when the initiator stops or selects another replica node while it is connecting.
+    /// This failure also occurs when the initiator stops or selects another replica node while it is connecting.
     static let abandoned: String = "the initiator closed the connection during the handshake"
 
     /// Describes what is wrong with an initiator's first bytes.

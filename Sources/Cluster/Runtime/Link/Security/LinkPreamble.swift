@@ -46,7 +46,7 @@ final class LinkOpeningHandler: ChannelInboundHandler {
             self.state = opening == .handshake ? .open : .refused
             if opening != .handshake {
                 self.link?.onUnprotected(opening)
-                // Close it from here: TLS would send something first.
+                // Close the connection from this handler, because the TLS handler would send something first.
                 context.close(promise: nil)
             }
         }

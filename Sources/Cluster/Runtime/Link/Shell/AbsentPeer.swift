@@ -26,7 +26,7 @@ struct AbsentPeer {
     var primary: NodeID?
     var until: NIODeadline
 
-    /// Whether it is merely unreachable, and may be alive behind a network partition.
+    /// Whether the member is merely unreachable, and may be alive behind a network partition.
     var isUnresponsive: Bool {
         self.primary == nil && !self.state.isDead && self.sender != nil && self.until < .distantFuture
     }

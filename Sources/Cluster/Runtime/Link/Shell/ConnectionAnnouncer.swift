@@ -26,7 +26,8 @@ final class ConnectionAnnouncer {
         self.sentSerial = serial
     }
 
-    /// Writes even if that fills the socket, because no message may overtake the entries. The log's size bounds them.
+    /// Sends the entries that are due. It writes even if that fills the socket, because no message may overtake them.
+    /// The size of the connection log bounds their number.
     func send(before occasion: ConnectionCursor.Occasion) throws(LinkError) {
         try self.sendDirect()
         let end: UInt64 = self.cursor.relayEnd(before: occasion, peers: self.hub.peers.count)

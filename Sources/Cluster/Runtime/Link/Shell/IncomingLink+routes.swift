@@ -34,7 +34,7 @@ extension IncomingLink {
 
     func replaceRoutes(_ all: [TableChange], of peer: LinkPeer) {
         let policy: (any PeerRoutePolicy)? = self.hub.routePolicy
-        // The route of a share group would take messages from its other members.
+        // Old routes of share groups are dropped, because they would take messages from the groups' other members.
         peer.oldRoutes = policy?.keepsOldRoutes(of: peer) == true ? peer.oldRoutes.filter { !$0.isShared } : []
         let all: [TableChange] = policy?.applicableChanges(all, of: peer) ?? all
         let routes: [TableChange] = all + (policy?.additionalRoutes(of: peer, besides: all) ?? [])

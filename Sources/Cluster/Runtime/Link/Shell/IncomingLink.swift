@@ -265,7 +265,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func onControl(_ body: ByteBuffer, from peer: LinkPeer) throws(LinkError) {
-        // Nothing waits for the acknowledgement of claims and their responses, so the next heartbeat's is soon enough.
+        // Nothing waits for claims and their responses to be acknowledged, so that can wait for the next heartbeat.
         if !RecordBatch(control: body).isClaimBatch { self.unacknowledged += 1 }
         switch try peer.receiver.onBatch(sequenced: 1) {
         case .take:
@@ -275,7 +275,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
     }
 
-    /// Messages that must be stored are acknowledged only after that, because the peer then discards them.
+    /// Publishes a numbered batch. Messages that must be stored are acknowledged only once they are, because the peer
+    /// then discards them.
     private func publishSequenced(_ batch: RecordBatch, from peer: LinkPeer) {
         let first = peer.receiver.highest + 1 - UInt64(batch.sequenced)
         let position = PeerPosition(
@@ -291,7 +292,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             peer.receiver.onStoring(first: first)
             if !self.hub.reportsHeld { self.writeReporter?.onStoring(batch) }
         }
-        // An acknowledgement that says nothing new would only put off the next one.
+        // An acknowledgement that reports no progress would only delay the next one.
         if areStored || self.hub.reportsHeld { self.unacknowledged += batch.sequenced }
     }
 
@@ -308,7 +309,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         return self.hub.host.publish(timed, from: peer.outlet, routed: routed, position: position, stored: stored)
     }
 
-    /// The same messages, with their expiry times converted to this node's clock.
+    /// Returns the batch with its expiry times converted to this node's clock.
     private func timed(_ batch: RecordBatch, from peer: LinkPeer) -> RecordBatch {
         let shift = peer.clock.shift
         guard shift != 0 else { return batch }

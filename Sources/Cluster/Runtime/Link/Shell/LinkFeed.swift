@@ -22,7 +22,7 @@ final class LinkFeed {
     private var snapshot: SnapshotCursor?
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
-    /// The peer may not have this node's current pressured filters.
+    /// The peer may not have the current filters of this node's slow and full subscribers.
     var isPressureStale: Bool = true
     private var hasSentPressure: Bool = false
     private var completedJobsCursor: UInt64 = 0
@@ -89,7 +89,7 @@ final class LinkFeed {
                 }
                 try self.output.send(batch)
             }
-            // These come last, because clients wait for messages but not for these.
+            // Snapshots and retained messages come last, because clients are waiting only for the other frames.
             let isPart = try self.sendSnapshotPart()
             let isRetainedPart: Bool = includesRetained ? try self.sendRetainedPart() : false
             isOver = isRetainedPart || isPart || self.output.bytesRaw >= end
@@ -210,7 +210,7 @@ final class LinkFeed {
 
     /// Reports what has been sent so far, and shows the peer that this node is alive.
     func sendHeartbeat(sequence: UInt64, table: OwnTable) throws(LinkError) {
-        // Skip it while table changes are unsent, because the peer would consider its replica inconsistent.
+        // Skip the heartbeat while table changes are unsent, because the peer would consider its replica inconsistent.
         guard self.output.isWritable, self.tableCursor == table.sequence else { return }
         let digest = self.host.retainedDigests().reduce(0, ^)
         try self.connections.send(before: .heartbeat)

@@ -29,7 +29,7 @@ package protocol LinkHost: AnyObject {
     var pressuredFilters: Set<PressuredFilter> { get }
     func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet)
 
-    /// The next QoS 2 deliveries of share groups to announce. Advances the position.
+    /// The next completed QoS 2 deliveries to share groups that must be announced. Advances `serial`.
     func completedJobs(after serial: inout UInt64, countMax: Int) -> [UInt64]
     func noteCompletedJobs(_ jobs: [UInt64])
 
@@ -41,7 +41,7 @@ package protocol LinkHost: AnyObject {
     func hasNewWriteRequest(after announced: inout UInt64) -> Bool
     func noteWriteRequest()
 
-    /// The next digests of verified passwords to announce. Advances the position.
+    /// The next digests of verified passwords to announce. Advances `serial`.
     func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128]
     func noteVerifiedPasswords(_ digests: [UInt128])
 
