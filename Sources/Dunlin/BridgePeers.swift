@@ -18,12 +18,12 @@ struct BridgePeers: BridgeCluster {
     let cluster: ClusterService
     let gossip: GossipNode
     let feed: MemberFeed
-    /// The other members from before this node started.
+    /// The names of the other members that this node knew before it started.
     let storedMembers: Set<String>
 
     func poll() async -> (responses: [PlacementPeers.Response], absences: PeerActivityTracker.AbsentPeers) {
         let results = await self.cluster.send(Request())
-        // Membership is read after the request, so that a death during it counts at once.
+        // Membership is read after the request, so that a member that dies during the request counts as dead at once.
         let members: [Member] = await self.gossip.members()
         var absences: PeerActivityTracker.AbsentPeers = PeerActivityTracker.AbsentPeers(
             unreachable: Set(await self.gossip.missingStoredMembers()),

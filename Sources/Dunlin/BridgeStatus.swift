@@ -32,7 +32,8 @@ public struct BridgeStatus: Hashable, Sendable {
     public var sent: UInt64
     /// Messages received from the remote broker.
     public var received: UInt64
-    /// Messages that their destination does not accept. Queued ones become dead letters, and others are discarded.
+    /// Messages that their destination has rejected. Those that were queued become dead letters; the others are
+    /// discarded.
     public var rejected: UInt64
     /// Messages that were discarded because of the queue's limits.
     public var dropped: UInt64

@@ -6,7 +6,7 @@ import Synchronization
 /// The file with the cluster keys. The keys in use are always those that were last read from it.
 final class ClusterKeyFile: Sendable {
     let path: String
-    /// Serializes reading and applying the file with changing it.
+    /// Prevents a change to the file while its keys are being read and applied.
     private let access = Mutex(())
 
     private static let bytesMax = 64 * 1024

@@ -45,7 +45,7 @@ extension ClusterNode {
         }
     }
 
-    /// This node's part of a request for dead letters.
+    /// Handles a request for the dead letters that this node stores.
     var deadLetterHandler: @Sendable (LocalDeadLettersRequest) async -> LocalDeadLettersRequest.Response {
         { [broker = self.broker, service = self.bridgeService, logger = self.logger] request in
             let name: String = request.request.bridge

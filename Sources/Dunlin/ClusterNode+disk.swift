@@ -33,7 +33,8 @@ extension ClusterNode {
         }
     }
 
-    /// A node that is itself waiting for its disk has not opened its gossip port, so two such nodes cannot block each other.
+    /// Whether any member's gossip port accepts a connection. A node that is itself waiting for its disk has not opened
+    /// that port, so two such nodes cannot block each other.
     private static func isAnyReachable(_ members: [KnownMember], on loop: any EventLoop) async -> Bool {
         for member in members {
             let connection: EventLoopFuture<any Channel> = ClientBootstrap(group: loop).connectTimeout(.seconds(2))
@@ -109,10 +110,10 @@ extension ClusterNode {
         }
     }
 
-    /// Stops the node as far as its disk allows.
+    /// Stops the node, but gives up after `abandonTime` if its disk blocks the stop.
     func abandon() async {
         let stopped = AsyncStream.makeStream(of: Never.self)
-        // Not child tasks, which would have to be awaited.
+        // These tasks are unstructured, because child tasks would have to be awaited even if the disk blocks them.
         Task {
             await self.stop()
             stopped.continuation.finish()

@@ -47,7 +47,7 @@ extension ClusterNode {
     /// Whether a session, or a page of a queue, has been transferred recently.
     package func isTransferringSessions() async -> Bool { await self.cluster?.transferTimeLeft() != nil }
 
-    /// The other nodes' addresses for the clients of each listener, by its name.
+    /// The addresses to which clients can be redirected on other nodes, by listener name.
     package func servers(_ members: [Member]) -> [String: [String]] {
         var others = ClientServers.members(members).filter { !$0.isLocal }
         // A client's session migrates with it, so nodes with a data directory are preferred.

@@ -35,8 +35,8 @@ extension ClusterNode {
             try AcceptPause.add(to: $0, logger: logger)
         }
         let gossip = try await GossipNode.start(gossipConfiguration) { event in
-            // This must precede the link to the member, over which unauthenticated clients could otherwise reach its
-            // topics.
+            // The broker must learn that a member has users before a link to that member opens. Unauthenticated clients
+            // could otherwise reach the member's topics over the link.
             if configuration.authenticatesLinks, DirectoryService.announcesUsers(event) { broker.onUsersAnnounced() }
             cluster?.onMembership(event)
             onEvent(event)

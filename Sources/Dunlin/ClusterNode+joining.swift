@@ -43,8 +43,8 @@ extension ClusterNode {
         )
     }
 
-    /// Waits to be contacted if this node is its own only seed. It may be replacing the seed of a running cluster,
-    /// which needs time to find it.
+    /// Waits to be contacted if this node's only seed is itself. The node may be replacing the seed of a running
+    /// cluster, whose members need time to find it.
     ///
     /// - Returns: whether the node is still alone after the wait.
     private func staysAloneAsSeed(_ gossip: GossipNode) async -> Bool {

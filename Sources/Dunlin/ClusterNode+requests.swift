@@ -223,7 +223,7 @@ extension ClusterNode {
         let authenticatesLinks = self.configuration.authenticatesLinks
         var router = self.readOnlyRouter
         if authenticatesLinks { self.addActions(to: &router) } else { Self.refuseActions(in: &router, of: self.name) }
-        // Responses contain password hashes, so this is not among the actions that commands and the API can reach.
+        // Directory sync responses contain password hashes, so only peers can request them, not commands or the API.
         if authenticatesLinks {
             router.add(DirectorySyncRequest.self) { [directory = self.directoryService] in
                 try await directory.respond($0)

@@ -45,9 +45,9 @@ public final class ClusterNode: Service {
         var isServing = false
         /// The addresses of the node's services other than its own listeners, by name.
         var otherAddresses: [String: String] = [:]
-        /// Nil unless recent events are recorded.
+        /// The recent events and log lines; nil unless they are recorded.
         var history: RecentEvents?
-        /// Empty if an application created the configuration in code.
+        /// The settings with which the node was started; empty if an application created the configuration in code.
         var settings: [SettingsRequest.Item] = []
         /// The keys of the settings that `node check` compares. An embedded node has no settings, and compares none.
         var comparedSettings: [String] = []
@@ -180,7 +180,8 @@ public final class ClusterNode: Service {
                 bridges: bridges
             )
             node.monitorCertificates()
-            // The next start would not know of corruption that this one has repaired.
+            // The alerts are stored now, because the next start could not detect corruption that this start has
+            // repaired.
             await node.healthService.store()
             node.servePeerRequests()
             return node
@@ -245,7 +246,7 @@ public final class ClusterNode: Service {
         package var onServing: @Sendable () async -> Void = {}
         /// Runs the drain, and may cancel it to stop waiting.
         package var drain: @Sendable (@escaping @Sendable () async -> Void) async -> Void = { await $0() }
-        /// A phrase for the log that explains how to end that wait.
+        /// A phrase for the log that explains how to stop waiting for the drain.
         package var drainHint = ""
         /// Called when no client is left, before the node leaves the cluster.
         package var onClientsDisconnected: @Sendable () async -> Void = {}
@@ -280,8 +281,8 @@ public final class ClusterNode: Service {
             await self.abandon()
             throw error
         }
-        // A node that never served clients has none to drain, and keeps its stored sessions. So does a node that has
-        // lost its name, because no peer would accept them.
+        // A node that never served clients has none to drain, and keeps its stored sessions. A node that has lost its
+        // name also keeps its sessions, because no peer would accept them.
         if isServing, self.fatalErrorLatch.error?.code != .nameTaken {
             await runOptions.drain {
                 await self.announceEnd(hint: runOptions.drainHint)

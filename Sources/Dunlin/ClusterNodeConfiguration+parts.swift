@@ -5,21 +5,21 @@ import LocalBroker
 import NIOCore
 import Support
 
-/// What the settings mean for the parts of a node.
+/// Derives the configurations of a node's broker, cluster links and gossip.
 extension ClusterNodeConfiguration {
     /// Without `bindHost`, the node listens on all of the host's IPv4 and IPv6 addresses.
     package var linkHost: String { self.bindHost ?? Self.anyAddress }
 
     package var gossipHost: String { self.bindHost ?? "0.0.0.0" }
 
-    /// Without IPv6, as in many containers, not even its wildcard address resolves.
+    /// The wildcard address. It is IPv4's on a host without IPv6, as in many containers, where `::` does not resolve.
     package static let anyAddress =
         (try? SocketAddress.makeAddressResolvingHost("::", port: 0)) == nil ? "0.0.0.0" : "::"
 
     /// Whether the node takes part in exchanging messages.
     var hasLinks: Bool { self.gossipPort != nil && self.linkPort != nil }
 
-    /// The data directory as it was set.
+    /// The path of the data directory as configured; nil if there is none.
     var dataPath: String? {
         if case .directory(let path) = self.broker.storage { path } else { nil }
     }

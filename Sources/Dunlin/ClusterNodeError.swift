@@ -58,7 +58,7 @@ extension ClusterNodeError {
         ClusterNodeError(.storageCorrupt, "the database is corrupt: \(reason); a restart repairs it")
     }
 
-    /// An error of links or gossip; nil for any other one.
+    /// Converts an error from cluster links or gossip. Returns nil for any other error.
     init?(_ error: any Error) {
         switch error {
         case let error as ClusterError: self.init(.cannotListen, error.description)

@@ -33,7 +33,7 @@ package struct ClusterSecret: Sendable, CustomStringConvertible, CustomReflectab
         return bytes.contains(where: Self.isLineEnd) ? "must be a single line" : nil
     }
 
-    /// Whether it begins or ends with a space or tab, which is part of the key but easily lost in another copy.
+    /// Whether the secret begins or ends with a space or tab, which affects the key but is easily lost in copying.
     var isPadded: Bool { " \t".utf8.contains { $0 == self.bytes.first || $0 == self.bytes.last } }
 
     /// Derives the key. This is deliberately slow, because recorded gossip permits offline guessing.
@@ -43,7 +43,8 @@ package struct ClusterSecret: Sendable, CustomStringConvertible, CustomReflectab
         return key
     }
 
-    /// Excludes trailing line ends: a Kubernetes Secret made from a file has one, but the same text in a shell does not.
+    /// The secret's bytes without trailing line ends. A Kubernetes Secret made from a file ends with one, but the same
+    /// text in a shell does not.
     private var bytes: [UInt8] {
         var bytes: [UInt8] = Array(self.text.utf8)
         while let last: UInt8 = bytes.last, Self.isLineEnd(last) { bytes.removeLast() }

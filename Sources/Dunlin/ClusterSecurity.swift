@@ -69,7 +69,8 @@ struct ClusterSecurity: Sendable {
 
     /// The handler that changes the key file at a member's request; nil without keys.
     func changeKeys(_ cluster: ClusterService?) -> (@Sendable (KeyOperation) throws -> KeyRing)? {
-        // A restart would undo the change and could exclude this node from the cluster.
+        // A key derived from a secret cannot change, because a restart would undo the change and could exclude this
+        // node from the cluster.
         if self.secret != nil { return { _ in throw KeyRefusal(ClusterSecret.keyChangeRefusal) } }
         guard let keyFile = self.keyFile else { return nil }
         return { operation in

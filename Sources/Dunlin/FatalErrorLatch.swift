@@ -13,7 +13,7 @@ final class FatalErrorLatch: Sendable {
 
     private let logger: Logger
     private let state = Mutex(State())
-    /// Ends at the first error.
+    /// A stream without elements that finishes at the first error, or when the node stops.
     private let errors = AsyncStream.makeStream(of: Never.self)
 
     init(logger: Logger) {

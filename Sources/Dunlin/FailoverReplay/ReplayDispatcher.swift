@@ -49,7 +49,7 @@ struct ReplayDispatcher: Sendable {
         }
     }
 
-    /// Frees what no client needs any longer.
+    /// Frees expired grants and tickets, and the mirrors once no grant remains.
     mutating func sweep() async {
         let now = self.now
         guard now >= self.nextSweep else { return }
@@ -92,8 +92,8 @@ struct ReplayDispatcher: Sendable {
     /// Asks a peer for the clients' tickets. A client can reconnect before its old node's update arrives, and a
     /// restarted node has received no updates.
     ///
-    /// - Returns: whether the peer responded. A peer without failover replay does not, but it has reported no
-    ///   subscribers either.
+    /// - Returns: whether the peer responded. A peer without failover replay counts as not responding, which is
+    ///   harmless because it has reported no subscribers.
     private func lookUp(_ clients: [ReplaySubscriber], at peer: Process) async -> Bool {
         let startTime = self.now
         guard

@@ -11,7 +11,7 @@ struct ReplayMirror: Sendable {
     /// Allows for the time that a request is in transit.
     private static let slackMilliseconds: Int64 = 3_000
 
-    /// It has the messages from this time on, by this node's clock.
+    /// The time, on this node's clock, from which the mirror has the peer's messages.
     let since: UInt64
     private(set) var position: Int = 0
     private var buffer: ReplayBuffer = ReplayBuffer()

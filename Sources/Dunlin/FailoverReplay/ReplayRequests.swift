@@ -45,7 +45,7 @@ struct ReplayFetch: ControlRequest {
     }
 
     static let command: String = "replay-fetch"
-    /// Fits into a response, however JSON encodes it.
+    /// The size limit of one part, chosen so that it fits into a response however JSON encodes it.
     static let bytesMax: Int = 256 << 10
 
     var position: Int

@@ -27,7 +27,8 @@ final class ReplayService: Sendable {
     private static let retryTime: Duration = .milliseconds(250)
     private static let sweepInterval: Duration = .seconds(60)
     private static let candidatesMax: Int = 64
-    /// The number of subscribers in an update. They fit into a request, even with the longest tickets.
+    /// The maximum number of subscribers in an update, chosen so that it fits into a request even with the longest
+    /// tickets.
     private static let pageSize: Int = 64
 
     private let broker: Broker
@@ -42,7 +43,7 @@ final class ReplayService: Sendable {
         (self.broker, self.cluster) = (broker, cluster)
     }
 
-    /// Call it before clients are accepted.
+    /// Starts the service. Call this before the node accepts clients.
     func start(_ configuration: ClusterNodeConfiguration, on node: StatusCollector) async {
         guard let process = await self.cluster.beginRecordingContacts() else { return }
         let replay = FailoverReplay(
@@ -68,7 +69,8 @@ final class ReplayService: Sendable {
         }
     }
 
-    /// Sends the tickets of the last clients. Nothing uses the node's event loops afterwards.
+    /// Sends the last clients' tickets to the peers and stops. Afterwards, the service no longer uses the node's event
+    /// loops.
     func stop() async {
         let tasks = self.state.withLock { exchange(&$0.tasks, with: []) }
         self.changes.continuation.finish()
@@ -195,7 +197,7 @@ final class ReplayService: Sendable {
         do {
             _ = try await node.send(update, ofPeer: peer, within: .seconds(1))
         } catch {
-            // This comes first, so that a link that opens meanwhile restarts the feed.
+            // The feed is suspended before the link is checked, so that a link that opens meanwhile restarts the feed.
             self.state.withLock { $0.feed.suspend(for: peer) }
             guard !ReplayUpdate.isUnsupported(error: "\(error)"), mayRepeat,
                 await self.cluster.contacts().peers.contains(where: { $0.name == peer })

@@ -16,7 +16,7 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
         public var name: String
         /// `alive`, `dead` or `left`.
         public var state: String
-        /// Its release of Dunlin; nil if it has been absent for too long to tell.
+        /// The node's release of Dunlin; nil if the node has been absent for so long that it is unknown.
         public var version: String?
     }
 
@@ -57,7 +57,7 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
     public var status: String
     /// When this report was made.
     public var time: String
-    /// The node that made it.
+    /// The node that made this report.
     public var node: String
     /// The members, in the order of their names.
     public var members: [Member]
@@ -95,7 +95,7 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
         self.omitted = alerts.count - shown.count
     }
 
-    /// Everything whose change is worth a message.
+    /// The parts of the report whose change causes a new report to be published.
     var outline: [String] {
         self.members.map { "\($0.name) \($0.state) \($0.version ?? "")" }
             + self.alerts.map { "\($0.kind) \($0.severity) \($0.node) \($0.subject)" }

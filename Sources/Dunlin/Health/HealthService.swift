@@ -51,7 +51,8 @@ actor HealthService {
         for reader in exchange(&self.readers, with: []) { reader.finish() }
     }
 
-    /// Nothing uses the node's event loops afterwards. Close the links first, because a survey may be waiting for a peer.
+    /// Waits until the service no longer uses the node's event loops. Close the links first, because a survey may be
+    /// waiting for a peer.
     func waitUntilStopped() async {
         for task in self.tasks { await task.value }
     }

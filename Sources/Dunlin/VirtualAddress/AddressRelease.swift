@@ -13,7 +13,8 @@ import Darwin
 /// While the request lasts, the node also fails its readiness check. That moves the address a few seconds later if the
 /// file cannot be written or keepalived does not watch it.
 package final class AddressRelease: Sendable {
-    /// It is in the data directory, because keepalived loses track of a directory that is removed and created again.
+    /// The file that keepalived watches. It is in the data directory, because keepalived loses track of a directory
+    /// that is removed and created again.
     package static let fileName: String = "release-address"
 
     private let path: String?
@@ -33,7 +34,7 @@ package final class AddressRelease: Sendable {
     func request() {
         self.phase.withLock { $0.isActive = true }
         guard let path else { return }
-        // It is not synced: a start removes it anyway.
+        // The file is not synced, because the next start removes it anyway.
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
         guard descriptor >= 0 else { return self.logger.warning("cannot create \(path): \(SystemCallError.last)") }
         Output.write("1\n", to: descriptor)

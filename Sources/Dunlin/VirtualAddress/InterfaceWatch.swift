@@ -18,7 +18,8 @@ final class InterfaceWatch: @unchecked Sendable {
         // NETLINK_ROUTE is protocol 0.
         let descriptor = socket(AF_NETLINK, CInt(SOCK_RAW.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
         guard descriptor >= 0 else { return nil }
-        // Swift cannot import `sockaddr_nl`: a family, padding, a port, and the groups RTMGRP_LINK and RTMGRP_IPV4_IFADDR.
+        // Swift cannot import `sockaddr_nl`, so this tuple has its fields: the family, padding, a port, and the groups
+        // RTMGRP_LINK and RTMGRP_IPV4_IFADDR.
         let address: (UInt16, UInt16, UInt32, UInt32) = (UInt16(AF_NETLINK), 0, 0, 0x11)
         let isBound = withUnsafeBytes(of: address) {
             bind(descriptor, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count)) == 0
@@ -32,7 +33,7 @@ final class InterfaceWatch: @unchecked Sendable {
             queue: DispatchQueue(label: "dunlin.address")
         )
         self.source.setEventHandler {
-            // The content does not matter, and neither does an overflow.
+            // Any notification triggers the callback, so their contents and buffer overflows are ignored.
             var byte: UInt8 = 0
             while recv(descriptor, &byte, 1, 0) >= 0 || errno == ENOBUFS {}
             onChange()

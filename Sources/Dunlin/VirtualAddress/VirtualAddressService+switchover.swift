@@ -5,9 +5,10 @@ import NIOCore
 
 /// Passes the virtual address and its clients to the partner, for `node switchover` and before a stop.
 extension VirtualAddressService {
-    /// Enough for keepalived to move the address after failed readiness checks alone.
+    /// The timeout for a move. It is long enough even if keepalived reacts only to failed readiness checks.
     private static let moveTimeMax: TimeAmount = .seconds(6)
-    /// Lets the last packets reach the clients, and lets the host respond to theirs.
+    /// The pause after disconnecting the clients, in which the last packets reach them and the host acknowledges their
+    /// replies.
     private static let disconnectTime: Duration = .milliseconds(30)
 
     func respond(_ request: SwitchoverRequest, on node: StatusCollector) async throws -> SwitchoverRequest.Response {
@@ -27,7 +28,7 @@ extension VirtualAddressService {
         var response = result(partner, clients)
         guard request.step == .move else { return response }
         let start = NIODeadline.now()
-        // The task is not the caller's, so that an interrupted command cannot leave the move half done.
+        // The move runs in a separate task, so that an interrupted command cannot leave it half done.
         try await Task { try await self.move(to: partner) }.value
         response.elapsedMilliseconds = Int((NIODeadline.now() - start).nanoseconds / 1_000_000)
         return response
@@ -72,7 +73,8 @@ extension VirtualAddressService {
         throw ControlFailure(reasons.isEmpty ? "no other node is reachable" : reasons.joined(separator: "; "))
     }
 
-    /// The clients are disconnected first, because nothing reaches them once the address has gone.
+    /// Moves the address to a partner. The clients are disconnected first, because no packet reaches them once the
+    /// address has moved.
     private func move(to partner: String) async throws {
         guard self.release.reserve() else { throw Self.alreadyMoving }
         defer { self.release.clear() }

@@ -18,7 +18,8 @@ final class VirtualAddressService: Sendable {
         var onChange: (@Sendable () async -> Void)?
     }
 
-    /// keepalived checks the node every second, and allows a check three seconds.
+    /// The longest gap between readiness checks before keepalived counts as stopped. It checks the node every second,
+    /// with a timeout of three seconds.
     private static let checkGapMax: TimeAmount = .seconds(6)
     /// How long changes collect before they are sent, and how long a failed update delays the next.
     private static let batchTime: Duration = .milliseconds(20)
@@ -66,7 +67,7 @@ final class VirtualAddressService: Sendable {
         self.state.withLock { $0.tasks = tasks }
     }
 
-    /// Nothing uses the node's event loops afterwards.
+    /// Stops the service. Afterwards, it no longer uses the node's event loops.
     func stop() async {
         let tasks = self.state.withLock { state in
             (state.watch, state.onChange) = (nil, nil)
@@ -90,7 +91,7 @@ final class VirtualAddressService: Sendable {
         if wasHeld != update.isHeld { self.reportChange() }
     }
 
-    /// - Parameter partners: the linked members. What the others have reported is out of date.
+    /// - Parameter partners: the linked members. Reports from any other member are outdated and ignored.
     func section(partners: [String]) -> VirtualAddressSection {
         self.state.withLock { state in
             let own = state.host.isHeld ? [self.broker.identity.name] : []
@@ -153,7 +154,7 @@ final class VirtualAddressService: Sendable {
     }
 
     private func onUpdateFailed(_ error: any Error, for partner: String, _ node: StatusCollector) async {
-        // This comes first, so that a link that opens meanwhile restarts the feed.
+        // The feed is suspended before the link is checked, so that a link that opens meanwhile restarts the feed.
         self.state.withLock { $0.feed.suspend(for: partner) }
         guard !AddressUpdate.isUnsupported(error: "\(error)"),
             (try? await node.respond())?.linkedMembers.contains(partner) == true

@@ -71,7 +71,7 @@ public final class Console: Service {
         self.warnAboutMissingUsers()
         if let address = HostPortText.of(self.address) { node.add(address: address, of: "console") }
         if let port = self.address.flatMap(Self.portForOthers) {
-            // Nobody depends on it, so a failure does not matter.
+            // No node depends on this tag, so a failure does not matter.
             Task { try? await node.addTag("console", "\(port)") }
         }
         node.keep(RecentEvents())
@@ -199,7 +199,8 @@ public final class Console: Service {
         self.warnAboutMissingUsers()
     }
 
-    /// Only the node knows whether users come from the directory, where they can be added at any time.
+    /// Warns about console users that the password file lacks. This needs an attached node, because only the node knows
+    /// whether users come from the directory, where they can be added at any time.
     private func warnAboutMissingUsers() {
         let users: ConsoleUsers = self.logins.access.withLock { $0.users }
         guard users.directory != nil, !users.usesDirectory, let passwords: PasswordFile = users.passwords else {
@@ -253,7 +254,7 @@ public final class Console: Service {
             return Self.loginResponse(principal, token: await self.logins.open(owner))
         }
         guard let (principal, owner) = try await self.logins.check(login, from: request.source) else {
-            // Any other name may be a password in the wrong field.
+            // Only known user names are logged, because any other may be a password typed into the wrong field.
             let isKnown: Bool = self.logins.access.withLock { $0.users.permissions[UserName(login.user ?? "")] != nil }
             self.log(
                 "console login failed",
@@ -317,7 +318,7 @@ public final class Console: Service {
     private func openWebSocket(
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> (socket: CInt, grant: AccessGrant) {
-        // Read before the access rules, which can become stricter when the node is attached.
+        // The node is read before the access rules, because the rules can become stricter when a node is attached.
         let node: ClusterNode? = self.state.withLock(\.node)
         let principal: ConsolePrincipal
         do throws(ConsoleProblem) {
@@ -393,7 +394,7 @@ public final class Console: Service {
         if route == .session, method == .post { return try await self.logIn(request) }
         let principal = try access.require(permission, request, or: route.scope(method))
         let parameters = try RouteParameters(request, of: route, method)
-        // Setting such a user's password would give a narrower token that user's permission.
+        // By setting a console user's password, a token with a narrower scope could gain that user's permission.
         if route == .user, principal.permission < .operate,
             access.users.permissions[UserName(parameters["name"] ?? "")] != nil
         {
@@ -479,7 +480,7 @@ public final class Console: Service {
                 if await node.isRejected() { obstacles.append(Readiness.Finding.rejected.rawValue) }
                 return obstacles
             }
-            // It fails only if the broker has stopped.
+            // Collecting the status fails only if the broker has stopped.
             guard let status = try? await node.statusCollector.respond() else { return ["draining"] }
             return obstacles + Readiness.findings(status).filter { $0 != .takesNoClients }.map(\.rawValue)
         }

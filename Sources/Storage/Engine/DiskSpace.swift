@@ -18,7 +18,7 @@ package struct DiskSpace: Sendable, Equatable {
     /// The full size of the reserve. The other limits are fractions of it.
     package var reserve: Int { min(max(self.total / 8, 256 << 10), 32 << 20) }
 
-    /// The size to which the WAL is truncated. A checkpoint is due at half of it.
+    /// The size to which the WAL is truncated. A checkpoint is due when the WAL reaches half this size.
     var walLimit: Int { self.reserve / 4 }
 
     var isWALOversized: Bool { self.walFile > self.walLimit }

@@ -28,7 +28,7 @@ package enum RetiredData {
     }
 
     /// - Parameter copy: writes the data that stays in use into a database in another folder.
-    /// - Returns: the folder that now has the data; nil if that was not requested.
+    /// - Returns: the folder that now has the old data; nil if no move was requested.
     package static func moveIfRequested(
         in directory: String,
         keeping copy: (_ directory: String, _ folder: String) async throws -> Void

@@ -36,7 +36,7 @@ public enum StorageChange: Sendable, Equatable {
     case delete(StorageKey)
     /// Deletes a session with its subscriptions, deliveries, receipts and will. Messages have their own deletions.
     case deleteSession(UInt64)
-    /// Deletes a topic's retained message or tombstone, unless that has a higher stamp than this.
+    /// Deletes a topic's retained message or tombstone, unless its stamp is higher than `stamp`.
     case deleteRetained(topic: [UInt8], stamp: UInt64)
 }
 

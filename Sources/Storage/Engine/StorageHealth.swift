@@ -38,7 +38,7 @@ struct HealthTracker: Sendable {
     private static let readFaultLifetime: Duration = .seconds(5)
 
     private var faults: [Operation: Fault] = [:]
-    /// The start of the present call, plus its extra time.
+    /// The start of the current call, postponed by the extra time allowed for a large write.
     private var callStart: ContinuousClock.Instant?
     var corruption: String?
 

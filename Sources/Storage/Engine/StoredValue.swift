@@ -181,7 +181,7 @@ public enum Stored {
         public var qos: UInt8
         /// The packet identifier for this delivery.
         public var packetID: UInt16
-        /// At QoS 2: the client has received the message, and its PUBCOMP is still to come.
+        /// Whether the client has sent PUBREC for this QoS 2 message, and its PUBCOMP is still outstanding.
         public var isReceived: Bool
         public var retain: Bool
         public var share: UInt16
@@ -225,14 +225,14 @@ public enum Stored {
 
     /// The will of a client.
     public struct Will: Sendable, Equatable {
-        /// The session's number; a number of its own if the session ends with the connection.
+        /// The session's number. If the session ends with the connection, the will has a number of its own.
         public var session: UInt64
         /// The will message, in the format of `Stored.Message.record`.
         public var record: [UInt8]
         /// Seconds from its publication until it expires; nil for never.
         public var expirySeconds: UInt32?
         public var delaySeconds: UInt32
-        /// When it is to be published; 0 while the client is connected.
+        /// When the will is due to be published; 0 while the client is connected.
         public var dueAt: UInt64
 
         public init(session: UInt64, record: [UInt8], expirySeconds: UInt32?, delaySeconds: UInt32, dueAt: UInt64) {

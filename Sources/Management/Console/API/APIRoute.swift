@@ -14,7 +14,7 @@ enum APIRoute: String, CaseIterable, Sendable {
     case session
     case openAPI = "openapi.json"
 
-    /// HEAD counts as GET.
+    /// The HTTP methods of the API. HEAD counts as GET.
     enum Method: String, CaseIterable, Sendable {
         case get, post, delete
 
@@ -50,7 +50,7 @@ enum APIRoute: String, CaseIterable, Sendable {
         }
     }
 
-    /// The scope that also permits the request.
+    /// The scope that permits the request as an alternative to its permission; nil if there is none.
     func scope(_ method: Method) -> ConsoleScope? {
         switch (self, method) {
         case (.message, .post): .publish
@@ -110,15 +110,15 @@ struct RouteParameters: Sendable {
         }
     }
 
-    /// For the log.
+    /// The parameters as text for the log.
     var logged: String {
         self.values.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.logged)" }.joined(separator: " ")
     }
 
-    /// Nil if it is missing or empty.
+    /// A parameter's value; nil if it is missing or empty.
     subscript(_ name: String) -> String? { self.values[name].flatMap { $0.isEmpty ? nil : $0 } }
 
-    /// Unlike the subscript, it distinguishes an empty value from a missing one.
+    /// A parameter's value, even if it is empty; nil if it is missing.
     func exactly(_ name: String) -> String? { self.values[name] }
 
     /// - Parameter what: describes the parameter in the error that reports it missing.

@@ -5,7 +5,7 @@ import Support
 /// The position in a list that is read from one node after another.
 struct PageCursor: Equatable, Sendable {
     var node: String
-    /// That node's own cursor; nil to start at its first item.
+    /// The cursor within the list of `node`; nil to start at its first item.
     var after: String?
 
     init(node: String, after: String? = nil) {

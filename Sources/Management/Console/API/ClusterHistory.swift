@@ -64,7 +64,8 @@ struct ClusterHistory: Encodable, Sendable {
             highest = max(highest, point[column] / seconds)
             longest = max(longest, seconds)
         }
-        // Adding each node's own average would count clients twice that moved to a node started during the interval.
+        // Adding up the nodes' averages would double-count clients that moved to a node that started during the
+        // interval.
         let average: Double = name == Self.replicated ? highest : sum / longest
         let scale: Double = column < StatusHistory.rateNames.count ? 1000 : 1
         let rounded: Double = (average * scale).rounded() / scale

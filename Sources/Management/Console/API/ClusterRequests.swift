@@ -14,7 +14,7 @@ struct ClusterRequests: Sendable {
         self.router = node.router
     }
 
-    /// A copy that reports a peer as `old`, instead of as having failed, if it does not know the request.
+    /// A copy of this value that reports a peer that does not support a request as `old` rather than `failed`.
     var reportingOldPeers: ClusterRequests {
         var requests: ClusterRequests = self
         requests.reportsOldPeers = true
@@ -47,7 +47,7 @@ struct ClusterRequests: Sendable {
 
     /// Asks one node, or all nodes concurrently. `names` must list either one node or all of them.
     ///
-    /// - Returns: as for `sendToAll`.
+    /// - Returns: the responses sorted by node name, and the nodes that gave none.
     func sendToEach<Request: ControlRequest>(
         _ request: Request,
         _ names: [String]

@@ -8,7 +8,7 @@ import Support
 /// The routes that change state. The caller logs who made the change.
 extension ConsoleAPI {
     struct Disconnected: Encodable {
-        /// The nodes where it was connected, or its session was.
+        /// The nodes on which the client was connected or had a session.
         var found: [String]
         var nodes: [UnavailableNode]
         /// The members that have not applied `keep-out`, including dead ones. Nil without that parameter.
@@ -125,7 +125,7 @@ extension ConsoleAPI {
     private func deleteMessage(_ parameters: RouteParameters) async throws(ConsoleProblem) -> [String: Int] {
         let topic = try parameters.required("topic", "the topic of a retained message")
         let broker = self.requests.node.broker
-        // A filter would delete more than one.
+        // The lookup rejects a filter with wildcards, which would delete more than one message.
         guard await broker.retainedMessage(topic) != nil else { throw Self.noMessage(topic) }
         return ["deleted": await broker.deleteRetained(matching: topic)]
     }

@@ -19,7 +19,7 @@ extension ConsoleAPI {
         let request: HistoryRequest = HistoryRequest(range, ageSeconds: now - Double(end))
         var (responses, missing) = try await self.requests.reportingOldPeers.sendToEach(request, names)
         if parameters["node"] == nil {
-            // A dead member's share is missing, even once there is no link to it.
+            // A dead member is reported as missing from the totals, even once there is no link to it.
             for member in await self.requests.node.gossip?.members() ?? []
             where member.state == .dead && member.tags["role"] == "dunlin" && !names.contains(member.name) {
                 missing.append(UnavailableNode(name: member.name, reason: .unlinked))

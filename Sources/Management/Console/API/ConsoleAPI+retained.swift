@@ -5,11 +5,11 @@ import NIOCore
 import Protocol
 import Support
 
-/// Retained messages. Each node has all of them, so no other one is asked.
+/// The routes for retained messages. Every node has all retained messages, so no peer is queried.
 extension ConsoleAPI {
     struct Level: Encodable, Sendable {
         var name: String
-        /// The whole topic up to here.
+        /// The full topic name, up to and including this level.
         var topic: String
         /// Whether this topic has a retained message. `levels` is whether there are topics below it.
         var message: Bool

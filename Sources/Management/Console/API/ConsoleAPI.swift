@@ -6,7 +6,7 @@ import NIOHTTP1
 /// Translates a route and its parameters into control requests, and returns the JSON that commands print with `--json`.
 struct ConsoleAPI: Sendable {
     struct FoundClient: Encodable {
-        /// Nil if no node has it.
+        /// Nil if no responding node has the client or its session.
         var client: NodeItem<ClientsRequest.Item>?
         var details: ClientRequest.Details?
         var nodes: [UnavailableNode]

@@ -21,7 +21,7 @@ struct DrainAssessment: Encodable, Equatable, Sendable {
 
     /// - Parameters:
     ///   - others: the nodes that have responded.
-    ///   - missing: the names of those that have not.
+    ///   - missing: the names of the nodes that have not responded.
     init(of status: StatusRequest.Response, others: [StatusRequest.Response], missing: [String]) {
         let name = status.node.name
         self.node = name

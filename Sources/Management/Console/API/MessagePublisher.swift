@@ -33,7 +33,8 @@ final class MessagePublisher: Sendable {
         audit: (String) -> Void
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         let broker: Broker = node.broker
-        // No ACL applies here, so anonymous console access must not become a way around one.
+        // No ACL applies to this request, so anonymous console access must not become a way to bypass the broker's
+        // ACLs.
         guard principal.name != nil || broker.isOpenToLocalUsers else {
             throw ConsoleProblem(.loginNeeded, "Log in or send a token to publish: this node restricts MQTT access.")
         }
@@ -41,7 +42,7 @@ final class MessagePublisher: Sendable {
         guard principal.mayPublish(to: message.topic) else {
             throw ConsoleProblem(.notAllowed, "This token's 'publish' permission does not cover the topic.")
         }
-        // Until then the node may not know the subscriptions of its peers.
+        // Until the node serves clients, it may not know the subscriptions of its peers.
         guard node.isServing else { throw ConsoleProblem(.starting, "Try again in a moment, or use another node.") }
         guard !message.retain || broker.allowsRetained else {
             throw ConsoleProblem(.notPossible, "Retained messages are disabled on this node by --no-retain.")
@@ -86,7 +87,8 @@ final class MessagePublisher: Sendable {
         }
     }
 
-    /// Runs `publish` and waits for it until the timeout. It cannot be cancelled, so it continues afterwards.
+    /// Runs `publish` and waits for it until the timeout. `publish` cannot be cancelled, so it continues after a
+    /// timeout.
     ///
     /// - Returns: nil if the message was confirmed.
     func confirm(_ publish: @escaping @Sendable () async throws(BrokerRefusal) -> Void) async -> ConsoleProblem? {

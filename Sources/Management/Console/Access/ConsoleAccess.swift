@@ -42,7 +42,8 @@ struct ConsoleAccess: Sendable {
         guard let credential: SecretHash = owner.credential else {
             return ConsolePrincipal(permission: .operate, name: owner.name, label: owner.issuer, isAdministrator: true)
         }
-        // This node's own settings decide, whichever node checked the password. A new password ends the login.
+        // This node's own settings determine the permission, whichever node checked the password. A new password ends
+        // the login.
         guard let account = self.users.account(of: owner.name), account.credential == credential else { return nil }
         return ConsolePrincipal(permission: account.permission, name: owner.name)
     }
@@ -114,7 +115,8 @@ struct ConsoleAccess: Sendable {
             let page = HostPort(argument: String(origin.dropFirst(scheme.key.count)))
         else { return false }
         let forwarding: Forwarding? = request.forwarding
-        // Browsers omit only a default port, so on any other port it was removed by a proxy, as nginx's `Host $host` does.
+        // Browsers omit only a default port from `Host`. Any other missing port was removed by a proxy, as nginx's
+        // `Host $host` does.
         let mayLackPort: Bool = forwarding != nil || !defaultPorts.values.contains(request.localPort ?? 0)
         let site: String = request.headers.first(name: "Sec-Fetch-Site") ?? "same-origin"
         // A forged forwarding header gains nothing, because it rules out anonymous access.

@@ -19,7 +19,8 @@ final class ConsoleLogins: Sendable {
         var waiting: Task<Set<String>, Never>?
         var latest: Task<Set<String>, Never>?
         var throttle = LoginThrottle()
-        /// The token that each caller of `node token` shares while there are many.
+        /// For each issuer, the token that its calls of `node token` share once the number of such logins reaches the
+        /// limit.
         var sharedTokens: [String?: (token: String, since: NIODeadline)] = [:]
     }
 
@@ -93,7 +94,7 @@ final class ConsoleLogins: Sendable {
         return (token, ConsoleSessions.secondsMax)
     }
 
-    /// Checks a password unless its sender has failed too often. Returns nil if it is wrong.
+    /// Checks a password unless its sender has failed too often. Returns nil if the password is wrong.
     func check(
         _ login: ConsoleLogin,
         from address: SocketAddress?
@@ -106,7 +107,7 @@ final class ConsoleLogins: Sendable {
         refusal.retrySeconds = LoginThrottle.seconds
         guard self.state.withLock({ $0.throttle.allows(user, from: address, now: .now()) }) else { throw refusal }
         let result = await login.check(self.access.withLock { $0 })
-        // Concurrent guesses have all passed the first check.
+        // The throttle is checked again, because concurrent guesses have all passed the first check.
         let isAllowed: Bool = self.state.withLock { (state: inout State) -> Bool in
             guard state.throttle.allows(user, from: address, now: .now()) else { return false }
             if result == nil { state.throttle.onFailure(user, from: address, now: .now()) }

@@ -2,11 +2,11 @@ import Protocol
 
 /// The console's permissions, each of which includes the preceding ones. Health checks need no permission.
 enum ConsolePermission: String, CaseIterable, Comparable, Sendable {
-    /// To read `/metrics`.
+    /// Allows reading `/metrics`.
     case metrics
-    /// To see statistics, and the names of nodes, clients, users and topics.
+    /// Allows viewing statistics, and the names of nodes, clients, users and topics.
     case view
-    /// To see messages too, to disconnect clients and delete retained messages.
+    /// Also allows reading messages, disconnecting clients and deleting retained messages.
     case operate
 
     static func < (left: Self, right: Self) -> Bool { left.rank < right.rank }

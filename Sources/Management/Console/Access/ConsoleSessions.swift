@@ -24,14 +24,16 @@ struct ConsoleSessions: Sendable {
 
     static let timeMax = TimeAmount.hours(12)
     static var secondsMax: Int { Int(self.timeMax.nanoseconds / 1_000_000_000) }
-    /// If there are more, the oldest one makes room. Those from `node token` do not count and are never evicted.
+    /// The maximum number of logins, beyond which the oldest is ended. Logins from `node token` do not count and are
+    /// never evicted.
     static let countMax = 256
     /// How many ended logins are kept.
     static let rememberedMax: Int = 1024
     static let tokenLength: Int = 43
 
     private var sessions: [SecretHash: Session] = [:]
-    /// An unknown login that expires before this may be one whose end was forgotten, so it is not merged.
+    /// An unknown login that expires before this time is not merged, because it may be an ended login that this node
+    /// has forgotten.
     private var forgottenUntil: NIODeadline = .distantPast
 
     /// How long a login link is valid. Each link can be used once.
@@ -103,7 +105,7 @@ struct ConsoleSessions: Sendable {
 
     // MARK: Replication
 
-    /// Equal on two nodes if they know the same logins and agree on which have ended.
+    /// A hash that is equal on two nodes if they know the same logins and agree on which have ended.
     func digest(now: NIODeadline) -> SecretHash {
         let lines: [String] = self.logins(now: now).map { "\($0.token.text) \($0.owner == nil)" }
         return SecretHash(lines.sorted().joined(separator: "\n"))

@@ -10,10 +10,12 @@ import Foundation
 struct ConsoleUsers: Sendable {
     struct Account: Sendable {
         var permission: ConsolePermission
-        /// Never empty. Concurrent changes in the directory leave several hashes, and a password must match them all.
+        /// The user's password hashes, at least one. Concurrent changes in the directory leave several, and a password
+        /// must match them all.
         var hashes: [PasswordHash]
 
-        /// Changes with the password. It cannot be used to test guesses, because it does not reveal the salt.
+        /// A fingerprint that changes with the password. It cannot be used to test guesses, because it does not reveal
+        /// the salt.
         var credential: SecretHash { SecretHash(self.hashes.map(\.description).sorted().joined(separator: "\n")) }
     }
 
@@ -27,10 +29,11 @@ struct ConsoleUsers: Sendable {
     var passwords: PasswordFile?
     /// Nil until a node is attached.
     var directory: SharedDirectory?
-    /// Whether the directory's users count. Its bans always do.
+    /// Whether the directory's users can log in. The directory's bans always apply.
     var usesDirectory: Bool = false
 
-    /// Returns nil if the user may not log in. A name that the directory has held never falls through to the file.
+    /// Returns nil if the user may not log in. A name that the directory has ever held is not looked up in the password
+    /// file.
     func account(of name: String) -> Account? {
         guard let permission: ConsolePermission = self.permissions[UserName(name)] else { return nil }
         switch self.entry(of: name) {

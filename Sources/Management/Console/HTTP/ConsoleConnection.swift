@@ -18,7 +18,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         var stop: TimeAmount = .seconds(3)
     }
 
-    /// All requests are small.
+    /// The size limit of a request body. The API needs no large requests.
     private static let bodyBytesMax = 64 * 1024
 
     private let connections: OpenConnections
@@ -244,7 +244,8 @@ extension ConsoleConnection {
         self.close()
     }
 
-    /// - Returns: true when the client has taken the part, false if it is gone or no longer authorized.
+    /// - Returns: true once the part has been written to the socket; false if the client is gone or no longer
+    ///   authorized.
     private func write(part: String) -> EventLoopFuture<Bool> {
         guard let context, !self.isClosing, self.grant?.isValid() != false else {
             return self.connections.loop.makeSucceededFuture(false)

@@ -10,16 +10,16 @@ import Foundation
 /// The parts of an HTTP request on which the response depends.
 struct ConsoleRequest: Sendable {
     var method: HTTPMethod
-    /// Percent-decoded.
+    /// The percent-decoded path.
     var path: String
-    /// In request order. A parameter without a value has an empty string.
+    /// The query parameters in request order. A parameter without a value has an empty string.
     var query: [(name: String, value: String)]
     var headers: HTTPHeaders
     var source: SocketAddress?
     var body: [UInt8]
     /// Whether the request arrived over HTTPS.
     var isSecure = false
-    /// The port on which it arrived.
+    /// The port on which the request arrived.
     var localPort: Int?
     /// The path and query as the client sent them.
     var uri: String
@@ -61,7 +61,7 @@ struct ConsoleRequest: Sendable {
 
     func has(_ name: String) -> Bool { self.query.contains { $0.name == name } }
 
-    /// Nil if there is none.
+    /// The token in the `Authorization` header; nil if there is none.
     var bearerToken: Substring? {
         let words = self.headers.first(name: "Authorization")?.split(separator: " ") ?? []
         return words.count == 2 && words[0].lowercased() == "bearer" ? words[1] : nil

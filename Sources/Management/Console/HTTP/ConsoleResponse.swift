@@ -11,7 +11,7 @@ import Foundation
 
 /// An HTTP response, which is either small enough to be sent in one piece or a stream.
 struct ConsoleResponse: Sendable {
-    /// Writes one part after the other. `write` returns when the client has taken the part, and false if it is gone.
+    /// Produces a response in parts. `write` returns true once a part has been sent, and false if the client is gone.
     typealias Stream = @Sendable (_ write: @Sendable (String) async -> Bool) async -> Void
 
     private struct ProblemFields: Encodable {
@@ -28,7 +28,7 @@ struct ConsoleResponse: Sendable {
     var bytes: [UInt8]?
     /// Produces the content that follows the body, for as long as the client is connected.
     var stream: Stream?
-    /// The stream ends when this is no longer valid.
+    /// The authorization of the stream, which ends when the grant is no longer valid.
     var grant: AccessGrant?
     var headers: [(name: String, value: String)] = []
 
@@ -138,7 +138,7 @@ struct ConsoleProblem: Error {
     }
 
     var kind: Kind
-    /// What to do about it.
+    /// The explanation or remedy that is shown to the caller.
     var detail: String
     /// Set if another node did not respond.
     var missing: UnavailableNode?

@@ -80,8 +80,8 @@ final class ConsoleServer: Sendable {
 
 /// The open connections of the port, the one that has been idle for longest first. Owned by its event loop.
 ///
-/// Nothing may keep a health check out, so at the limit a new connection replaces one from the address that has the most. Event
-/// streams and WebSockets have their own limits and are not counted here.
+/// A health check must always be able to connect, so at the limit a new connection replaces one from the address that
+/// has the most connections. Event streams and WebSockets have their own limits and are not counted here.
 final class OpenConnections {
     static let countMax = 64
 

@@ -26,7 +26,7 @@ final class ConsoleTLS: Sendable {
         self.context = Mutex(try Self.read(certificateFile, privateKeyFile, caFile, version))
     }
 
-    /// Reads the files again. Puts their content in force, or throws and changes nothing.
+    /// Reloads the certificate and key files. If that throws, the previous TLS context stays in use.
     func reload() throws(TLSFileError) {
         let new = try Self.read(self.certificateFile, self.privateKeyFile, self.caFile, self.minimumVersion)
         self.context.withLock { $0 = new }

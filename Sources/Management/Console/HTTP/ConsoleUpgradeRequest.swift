@@ -11,7 +11,7 @@ struct ConsoleUpgradeRequest: Sendable {
     /// The request, with its token in the `Authorization` header.
     let request: ConsoleRequest
 
-    /// Returns nil for any other request.
+    /// Returns nil unless the request is `GET /mqtt`.
     init?(_ original: ConsoleRequest) {
         guard original.method == .GET, original.path == "/mqtt" else { return nil }
         var request: ConsoleRequest = original

@@ -6,7 +6,7 @@ struct Forwarding: Sendable {
         "via", "cdn-loop", "front-end-https", "x-scheme", "x-url-scheme", "x-host",
     ]
     private static let prefixes: [String] = ["x-real-", "x-original-", "x-remote-", "x-envoy-", "cf-", "tailscale-"]
-    /// As in `True-Client-IP` and `X-Azure-ClientIP`.
+    /// The suffixes of headers such as `True-Client-IP` and `X-Azure-ClientIP`.
     private static let suffixes: [String] = ["-ip", "-clientip"]
 
     private let headers: HTTPHeaders

@@ -1,13 +1,13 @@
 import NIOCore
 import NIOHTTP1
 
-/// NIO's HTTP handlers for one connection. A WebSocket upgrade needs them in order to bypass them.
+/// NIO's HTTP handlers for one connection. They are kept so that a WebSocket upgrade can remove or bypass them.
 struct HTTPHandlers {
     /// The limit for a request's URL and headers together.
     static let headBytesMax: Int = 80 * 1024
 
     let encoder: HTTPResponseEncoder = HTTPResponseEncoder()
-    /// On removal, it reports unparsed bytes as `ByteToMessageDecoderError.leftoverDataWhenDone`.
+    /// When the decoder is removed, it reports unparsed bytes as `ByteToMessageDecoderError.leftoverDataWhenDone`.
     let decoder: ByteToMessageHandler<HTTPRequestDecoder>
     let pipelining: HTTPServerPipelineHandler = HTTPServerPipelineHandler()
 

@@ -51,7 +51,8 @@ final class WebSocketTunnel {
         let pipeline: ChannelPipeline.SynchronousOperations = self.client.pipeline.syncOperations
         let clientEnd: GlueHandler = self.makeEnd()
         do {
-            // In this position it cannot receive HTTP requests that are still buffered.
+            // Placed before the HTTP handlers, the client's end of the tunnel cannot receive HTTP requests that are
+            // still buffered.
             try pipeline.addHandler(clientEnd, position: .before(http.encoder))
         } catch {
             return self.close()

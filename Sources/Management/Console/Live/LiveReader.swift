@@ -100,7 +100,8 @@ struct LiveReader<Request: ControlRequest>: Sendable where Request.Response: Liv
                 }
                 if emptyPolls >= Self.emptyPollsMax {
                     emptyPolls = 0
-                    // A comment. It also shows whether the client is still there.
+                    // An event-stream comment keeps the connection alive, and reveals whether the client is still
+                    // there.
                     guard await write(":\n\n") else { return }
                 }
                 // Nodes do not push their entries, so they are polled. The sleep throws only on cancellation.

@@ -4,7 +4,7 @@ import Gossip
 
 /// A node's Prometheus metrics. `docs/reference/metrics.md` lists them, and a test compares the two.
 struct NodeMetrics: Sendable {
-    /// How many peers have series of their own, the first ones by name.
+    /// The maximum number of peers that have series of their own. The first peers in name order are chosen.
     static let peersMax = 64
 
     var status: StatusRequest.Response
@@ -16,7 +16,7 @@ struct NodeMetrics: Sendable {
     var isReady: Bool
     /// The longest scheduling delay of an event loop during this scrape.
     var loopDelaySeconds: Double
-    /// By listener, in seconds since the Unix epoch.
+    /// The expiry time of each listener's certificate, in seconds since the Unix epoch.
     var certificateExpiry: [String: Int]
     /// The console's HTTP responses by status class.
     var responses: [String: Int]
@@ -30,7 +30,8 @@ struct NodeMetrics: Sendable {
             + self.ofBridges + self.groups.all + self.ofAlerts
     }
 
-    /// Every kind has a series, so that it returns to 0. Subjects are omitted, because clients choose them.
+    /// The alert counts. Every kind always has a series, so that its count can return to 0. Subjects are omitted,
+    /// because clients choose them.
     private var ofAlerts: [Metric] {
         var metric: Metric = Metric(.gauge, "dunlin_alerts", "Active alerts that this node reports.", 0)
         metric.series = []
@@ -396,7 +397,7 @@ struct NodeMetrics: Sendable {
         )
     }
 
-    /// The name of a `$SYS` topic as Prometheus wants it: with the unit at the end.
+    /// Converts the name of a `$SYS` topic to Prometheus's convention, which puts the unit at the end.
     private static func name(_ topic: String) -> String {
         var words = topic.split(separator: "-").map(String.init)
         if words.first == "bytes" {

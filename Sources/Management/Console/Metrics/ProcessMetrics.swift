@@ -22,7 +22,7 @@ struct ProcessMetrics: Sendable {
     var openFiles: Int?
     var openFilesMax: Int?
 
-    /// - Parameter startedAt: when the process began, or the node in it.
+    /// - Parameter startedAt: the start time of the process, or of the node within it.
     static func read(startedAt: Date, residentBytes: Int?) -> ProcessMetrics {
         var usage = rusage()
         getrusage(Self.wholeProcess, &usage)
@@ -36,8 +36,8 @@ struct ProcessMetrics: Sendable {
         )
     }
 
-    /// Only Linux has this directory. Since Linux 6.2 its size is the number of open files, which avoids a slow
-    /// listing.
+    /// The number of open files, from a directory that only Linux has. Since Linux 6.2 the directory's size is that
+    /// number, which avoids a slow listing.
     private static var openFiles: Int? {
         let directory = "/proc/self/fd"
         let size = FileFacts(directory)?.size ?? 0

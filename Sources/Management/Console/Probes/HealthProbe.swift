@@ -4,11 +4,11 @@ import NIOHTTP1
 /// A health check for an orchestrator or load balancer. The response contains no names or statistics, so it needs no
 /// authentication.
 enum HealthProbe: String, CaseIterable {
-    /// Has it started?
+    /// Passes once the node has started.
     case startup = "/startupz"
-    /// Must it be restarted? The result never depends on other nodes, disks, clients or load.
+    /// Fails if the node must be restarted. The result never depends on other nodes, disks, clients or load.
     case live = "/livez"
-    /// Should new clients be sent to it?
+    /// Passes if new clients should be sent to the node.
     case ready = "/readyz"
 
     /// - Parameter obstacles: one word for each reason why the check fails; empty if it passes.

@@ -3,10 +3,10 @@ import Synchronization
 
 /// Detects event loops that hang. Each check submits a task to each loop; a loop that does not run it in time is stuck.
 final class LoopWatch: Sendable {
-    /// Long enough for a machine that is very busy, or was suspended.
+    /// The time after which a loop counts as stuck. It allows for a machine that is very busy or was suspended.
     static let timeout = TimeAmount.seconds(30)
 
-    /// When each loop was given the task that it has not done yet.
+    /// When each loop was given the probe task that it has not run yet, by the loop's index.
     private let pendingSince = Mutex<[Int: NIODeadline]>([:])
 
     /// Measures the longest scheduling delay among the loops; nil if one has shut down.

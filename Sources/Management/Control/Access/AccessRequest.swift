@@ -14,7 +14,8 @@ package struct AccessRequest: ControlRequest {
     }
 
     package struct Response: Codable, Equatable, Sendable {
-        /// `allowed`, `denied`, or `undecided`: the application decides each time. nil if the client is not connected here.
+        /// `allowed`, `denied`, or `undecided` if the application decides each time. Nil if the client is not connected
+        /// to this node.
         package var access: String?
 
         package init(access: String?) {

@@ -3,7 +3,7 @@ import Support
 
 /// A condition that needs an operator's attention. docs/reference/metrics.md lists the kinds.
 package struct Alert: Codable, Equatable, Sendable {
-    /// Causes come before their consequences, which is the order in which alerts are shown.
+    /// The kinds of alert, in the order in which they are shown: causes before their consequences.
     package enum Kind: String, CaseIterable, Sendable {
         case memberDead = "member_dead"
         case memberUnresponsive = "member_unresponsive"
@@ -45,10 +45,10 @@ package struct Alert: Codable, Equatable, Sendable {
         case clockSkew = "clock_skew"
         case checkFailed = "check_failed"
 
-        /// It reports lost or corrupt data, and lasts until an operator dismisses it.
+        /// Whether the alert reports lost or corrupt data, and so lasts until an operator dismisses it.
         var isLoss: Bool { [.storageCorrupt, .linkDropped, .bridgeDropped, .messagesDropped].contains(self) }
 
-        /// It occurs briefly during ordinary starts and reconnections.
+        /// Whether the condition occurs briefly during ordinary starts and reconnections.
         var isOftenBrief: Bool {
             switch self {
             case .memberUnresponsive, .memberStopped, .notAccepting, .linkDown, .linkCongested, .linkBehind,
@@ -72,7 +72,7 @@ package struct Alert: Codable, Equatable, Sendable {
     package var subject: String
     package var message: String
     package var advice: String
-    /// When it began, in ISO 8601; nil if that is not known yet.
+    /// When the alert began, in ISO 8601; nil if that is not known yet.
     package var since: String?
 
     package init(
@@ -93,10 +93,10 @@ package struct Alert: Codable, Equatable, Sendable {
 
     package var knownKind: Kind? { Kind(rawValue: self.kind) }
 
-    /// Stays the same while the alert lasts.
+    /// A key that identifies the alert and does not change while it lasts.
     package var identity: String { "\(self.kind) \(self.node) \(self.subject)" }
 
-    /// Client identifiers can have 64 KiB, and a response to a peer is limited.
+    /// Truncates a subject, because a client identifier can be 64 KiB long and a response to a peer has a size limit.
     static func shortened(_ subject: String) -> String { String(subject.unicodeScalars.prefix(1024)) }
 
     static func messages(_ count: some BinaryInteger) -> String { count == 1 ? "1 message" : "\(count) messages" }

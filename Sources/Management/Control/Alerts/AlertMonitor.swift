@@ -14,7 +14,8 @@ import Foundation
 /// Collects the facts from which alerts are computed. `HealthService` calls it regularly.
 package final class AlertMonitor: Sendable {
     private static let peerTimeout: TimeAmount = .seconds(2)
-    /// Every open console polls the alerts, and a check involves all nodes.
+    /// How long the result of a check is reused, because every open console polls the alerts and a check involves all
+    /// nodes.
     private static let checkInterval: TimeAmount = .seconds(3)
 
     private let lastCheck: Mutex<(start: NIODeadline, task: Task<CheckRequest.Response, any Error>)?> = Mutex(nil)
@@ -113,7 +114,7 @@ package final class AlertMonitor: Sendable {
         var result = AlertsRequest.Response(items: responses.flatMap(\.body.items), nodes: missing)
         let old: Set<String> = Set(missing.filter { $0.reason == .old }.map(\.name))
         guard !old.isEmpty else { return result }
-        // Most alerts of a release that does not compute them follow from its status.
+        // An older release computes no alerts, but most of them can be derived from its status.
         for (name, status) in await node.queryPeers(StatusRequest()).responses where old.contains(name) {
             var condition = NodeCondition(status: status, time: Self.time)
             if let corruption: StorageSection.Corruption = status.storage?.corruption {

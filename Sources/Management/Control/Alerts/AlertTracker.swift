@@ -5,7 +5,7 @@ package import NIOCore
 /// A value without I/O or clock.
 package struct AlertTracker: Sendable {
     package struct Changes: Sendable {
-        /// Includes alerts whose severity has risen.
+        /// The alerts that have begun, including those whose severity has risen.
         package var began: [Alert] = []
         package var ended: [Alert] = []
     }
@@ -17,7 +17,7 @@ package struct AlertTracker: Sendable {
         var isActive: Bool = false
     }
 
-    /// How long a condition that is often brief must last to begin.
+    /// How long a condition that is often brief must last before its alert begins.
     private static let graceTime: TimeAmount = .seconds(10)
     /// How long an ended alert counts towards flapping, and how long a flapping one can outlast its condition.
     private static let flapMemory: TimeAmount = .hours(1)
@@ -86,7 +86,7 @@ package struct AlertTracker: Sendable {
         var entry = Entry(alert: alert, firstSeen: before?.firstSeen ?? now, lastSeen: now)
         let restored: String? = self.restoredStarts.removeValue(forKey: alert.identity)
         entry.alert.since = alert.since ?? before?.alert.since ?? restored ?? date
-        // The severity of a condition near its threshold would flap too.
+        // An alert stays critical until it ends, because the severity of a condition near its threshold would flap.
         if before?.alert.severity == Alert.Severity.critical.rawValue {
             entry.alert.severity = Alert.Severity.critical.rawValue
         }
@@ -96,7 +96,8 @@ package struct AlertTracker: Sendable {
         return entry.isActive && isNews ? entry.alert : nil
     }
 
-    /// A node with a failing disk stops, and can then no longer report why.
+    /// Whether an alert stays active while its node is absent. A node with a failing disk stops, and can then no longer
+    /// report why.
     private static func outlastsItsNode(_ alert: Alert) -> Bool {
         alert.knownKind?.isLoss == true || alert.knownKind == .storageFailing
     }

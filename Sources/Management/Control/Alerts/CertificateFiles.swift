@@ -29,7 +29,7 @@ package final class CertificateFiles: Sendable {
     private let state = Mutex(State())
     private let queue = DispatchQueue(label: "certificates")
 
-    /// A file with several users is attributed to the first.
+    /// The certificates in all files. A file that several listeners or bridges use is attributed to the first of them.
     var uses: [CertificateUse] {
         self.state.withLock { state in
             var paths: Set<String> = []
@@ -37,7 +37,7 @@ package final class CertificateFiles: Sendable {
         }
     }
 
-    /// Replaces the files of one user.
+    /// Replaces the files of one listener, bridge or authentication service.
     package func set(certificate: String?, ca: String?, of user: CertificateUse.User) {
         self.state.withLock { state in
             state.sources.removeAll { $0.user == user }
@@ -62,7 +62,8 @@ package final class CertificateFiles: Sendable {
         }
     }
 
-    /// A file that cannot be read keeps its last dates. Its user reports the error.
+    /// Reads a file if it has changed. An unreadable file keeps its last dates, and the component that uses it reports
+    /// the error.
     private func refresh(_ source: Source) {
         let path: String = URL(filePath: source.path).resolvingSymlinksInPath().path
         guard let facts: [FileAttributeKey: Any] = try? FileManager.default.attributesOfItem(atPath: path),

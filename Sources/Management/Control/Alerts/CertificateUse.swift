@@ -9,7 +9,7 @@ package struct CertificateUse: Equatable, Sendable {
     }
 
     package enum Role: Hashable, Sendable {
-        /// The node presents it, as its own certificate or as part of the chain.
+        /// The node presents the certificate, as its own or as part of its chain.
         case own
         case ca
     }
@@ -29,7 +29,8 @@ package struct CertificateUse: Equatable, Sendable {
         self.commonName = commonName
     }
 
-    /// Automatic renewal takes place while a third of the lifetime remains. Replacing a CA by hand takes months.
+    /// How long before expiry the alert begins: a sixth of the lifetime, from 14 to 90 days. Automatic renewal happens
+    /// earlier, while a third of the lifetime remains, but replacing a CA by hand takes months.
     private var noticeSeconds: Int {
         let sixth: Int = (self.validity.upperBound - self.validity.lowerBound) / 6
         return min(max(sixth, 14 * Self.day), 90 * Self.day)

@@ -2,7 +2,7 @@ import Cluster
 import NIOCore
 import Support
 
-/// Dismisses alerts about lost or corrupt data. A field that is nil matches all of them.
+/// Dismisses alerts about lost or corrupt data. A field that is nil matches any value.
 package struct DismissRequest: ControlRequest {
     package static let command: String = "dismiss"
 

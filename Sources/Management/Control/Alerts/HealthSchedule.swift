@@ -8,7 +8,7 @@ package struct HealthSchedule: Sendable {
     private static let burst: Int = 30
 
     private var sent: (outline: [String], time: NIODeadline)?
-    /// When the messages so far would have ended at the sustained rate.
+    /// The time until which the messages sent so far would last if each used up one `sustainedInterval`.
     private var pacedUntil: NIODeadline = .distantPast
 
     package init() {}

@@ -8,7 +8,8 @@ package struct LossRecords: Codable, Equatable, Sendable {
         var subject: String
         /// The time of the first loss, in ISO 8601.
         var since: String?
-        /// The messages by `DiscardReason`, or by one of the reasons of links and bridges.
+        /// The numbers of lost messages, keyed by a `DiscardReason` or by a reason that is specific to links or
+        /// bridges.
         var counts: [String: UInt64] = [:]
         var corruption: StorageSection.Corruption?
 
@@ -22,7 +23,7 @@ package struct LossRecords: Codable, Equatable, Sendable {
 
     private var records: [Record] = []
 
-    /// Changes when an alert begins or ends, but not when its count grows.
+    /// A summary that changes when an alert begins or ends, but not when its count grows.
     package var outline: [String] { self.records.map { "\($0.kind) \($0.subject)" } }
 
     mutating func add(_ loss: DiscardTally.Entry, at time: String) {

@@ -18,7 +18,7 @@ struct NodeCondition: Sendable {
     var lacksStorage: Bool = false
     var losses = LossRecords()
     var fillingQueues: [FillingQueue] = []
-    /// By client ID.
+    /// The number of share group messages that are withheld from each client, by client ID.
     var withheldJobs: [String: Int] = [:]
     var stalledAdoptions: [AdoptionStatus] = []
     var certificates: [CertificateUse] = []
@@ -31,7 +31,7 @@ struct NodeCondition: Sendable {
     var exceededBudgets: [String] = []
     var linkCertificateExpiry: Int?
     var ignoresUsers: Bool = false
-    /// The reasons, by the setting of the authentication service's URL.
+    /// Why each authentication service is failing, keyed by the name of the setting that holds its URL.
     var serviceOutages: [String: String] = [:]
 
     private var name: String { self.status.node.name }
@@ -71,7 +71,8 @@ struct NodeCondition: Sendable {
                 "Compare --cluster-key-file, --cluster-secret and --link-tls-ca with those of the other nodes."
             )
         } else if !self.unreachedSeeds.isEmpty, self.absent.all.isEmpty {
-            // Gossip forgets a member after a week, but the member records show that there is a cluster.
+            // Gossip forgets a member after a week, so this alert is suppressed while the member records show an absent
+            // member.
             report(
                 .seedUnreachable,
                 .warning,
@@ -259,7 +260,8 @@ struct NodeCondition: Sendable {
         }
     }
 
-    /// Includes the certificates in use, because a node keeps them if their files have become invalid.
+    /// The expiry alerts for certificate files and for the loaded certificates, which a node keeps using if their files
+    /// become invalid.
     private var certificateAlerts: [Alert] {
         var expiries: [String: Int] = self.status.node.certificateExpiry ?? [:]
         expiries["link"] = self.linkCertificateExpiry
@@ -299,7 +301,7 @@ struct NodeCondition: Sendable {
                 "Check the load on the receiving node and the bandwidth between the two."
             )
         }
-        // A promoted replica has the clock of its host, which is a peer too.
+        // Promoted replicas are skipped, because each shares the clock of its host, which is checked as a peer too.
         if let lead: Int64 = peer.clockAheadMilliseconds, lead.magnitude > ClockReading.differenceMax,
             other == peer.name
         {

@@ -79,7 +79,7 @@ package struct BridgeSurvey: Sendable {
 }
 
 extension BridgesRequest.Item {
-    /// Lower for a node that has more to do with the bridge.
+    /// The sort order of a bridge's nodes: the more active the node is for the bridge, the lower its rank.
     fileprivate var rank: Int {
         switch self.state {
         case .connected: 0

@@ -2,10 +2,10 @@ package import LocalBroker
 import Protocol
 import Support
 
-/// Lists, retries or purges a bridge's dead letters, at whichever nodes that takes.
+/// Lists, retries or purges a bridge's dead letters, on all nodes that are involved.
 package struct DeadLettersRequest: ControlRequest {
     package static let command: String = "dead-letters"
-    /// A page of the longest topics and reasons must fit into a peer's response.
+    /// The valid page sizes. A full page must fit into a peer's response, even with the longest topics and reasons.
     package static let limits: ClosedRange<Int> = 1...500
     package static let limitDefault: Int = 20
 
@@ -26,7 +26,7 @@ package struct DeadLettersRequest: ControlRequest {
         package var bridge: String
         /// The number of dead letters before the action.
         package var count: Int
-        /// The oldest ones; empty unless they were listed.
+        /// The oldest dead letters; empty unless the action was `list`.
         package var items: [Item] = []
         package var nodes: [UnavailableNode]
 

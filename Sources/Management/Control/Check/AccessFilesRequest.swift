@@ -23,7 +23,8 @@ package struct AccessFilesRequest: ControlRequest {
         }
     }
 
-    /// Describes the differences. A listener is compared if both nodes have it and either gives it its own file.
+    /// Describes the differences. A listener's file is compared if both nodes have the listener and at least one of
+    /// them configures a separate file for it.
     static func compare(
         _ report: AccessFileReport,
         of node: String,

@@ -29,7 +29,8 @@ package struct CheckRequest: ControlRequest {
         package var other: String?
         /// Describes the difference.
         package var message: String
-        /// The replica's state, and that of the table that it should equal.
+        /// The state of a subscription table's replica. `otherTable` is the state of the original, which it should
+        /// equal.
         package var table: LinksSection.Table?
         package var otherTable: LinksSection.Table?
 
@@ -48,14 +49,15 @@ package struct CheckRequest: ControlRequest {
         package var tables: Tally
         package var retained: Tally
         package var retainedMessages: UInt64
-        /// At most `differencesMax`.
+        /// The first `differencesMax` differences.
         package var differences: [Difference]
         package var differencesCount: Int
-        /// Does not affect `isEqual`. Earlier releases omit it.
+        /// The active alerts, which do not affect `isEqual`. Earlier releases omit them.
         package var alerts: [Alert]?
-        /// Does not affect `isEqual`, because a setting is changed on one node at a time.
+        /// The settings that differ between nodes. They do not affect `isEqual`, because a setting is changed on one
+        /// node at a time.
         package var settings: [String]?
-        /// About the file systems of the data directories. Does not affect `isEqual`.
+        /// Warnings about the file systems of the data directories. They do not affect `isEqual`.
         package var warnings: [String]?
 
         package enum CodingKeys: String, CodingKey {
@@ -271,7 +273,7 @@ extension CheckRequest.Difference {
 }
 
 extension CheckRequest.Difference.Kind {
-    /// What to do about it.
+    /// How the operator can resolve this kind of difference.
     var advice: String {
         switch self {
         case .rejected: "Give all nodes the same --cluster-key-file or --cluster-secret."

@@ -2,8 +2,8 @@ package import Cluster
 
 /// Finds the settings that should be equal on all nodes and are not, for `node check`.
 package enum SettingsComparison {
-    /// The released order of the report. This list does not decide what is compared, and needs no additions: other
-    /// settings are reported after these.
+    /// The order of settings in the report, as in earlier releases. This list does not decide what is compared, and
+    /// needs no additions, because other settings are reported after these.
     package static let reportOrder: [String] = [
         "anonymous", "mqtt-anonymous", "mqtts-anonymous", "ws-anonymous", "wss-anonymous", "allow-public", "scram",
         "check-retain-source", "tls-client-certificates", "tls-user-name", "tls-whole-subject", "tls-min-version",
@@ -15,7 +15,7 @@ package enum SettingsComparison {
         "max-retained-messages", "max-retained-bytes", "gossip-profile", "tls-record-size", "topic-alias-maximum",
         "virtual-address", "failover-replay", "failover-replay-time", "sparkplug-aware", "strict-topics",
     ]
-    /// Nodes on one host need different ports, so only open and closed ones are told apart.
+    /// The settings that are compared only for being on or off, because nodes on one host need different ports.
     private static let ports: [String] = ["mqtt-port", "mqtts-port", "ws-port", "wss-port"]
 
     /// - Parameter keys: the settings to compare, besides the ports.
@@ -35,7 +35,7 @@ package enum SettingsComparison {
         let ordered: [String] =
             Self.reportOrder.filter { keys.contains($0) } + keys.filter { !Self.reportOrder.contains($0) }
         return (Self.ports + ordered).compactMap { (key: String) -> String? in
-            // Defaults can depend on the release and the hardware.
+            // Two defaults are not compared, because they can depend on the release and the hardware.
             guard let first: SettingsRequest.Item = own.settings.first(where: { $0.setting == key }),
                 let second: SettingsRequest.Item = other.settings.first(where: { $0.setting == key }),
                 first.value != second.value, first.from != nil || second.from != nil,

@@ -36,10 +36,10 @@ package struct ClientRequest: ControlRequest {
         package var sessionExpirySeconds: Int?
         package var queuedBytes: Int
         package var unacknowledgedMessages: Int
-        /// The topic of its will.
+        /// The topic of the client's will.
         package var will: String?
         package var subscriptionCount: Int
-        /// At most 1,000.
+        /// Up to 1,000 of the client's subscriptions.
         package var subscriptions: [Subscription]
 
         package enum CodingKeys: String, CodingKey {

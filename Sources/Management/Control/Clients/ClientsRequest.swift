@@ -28,7 +28,8 @@ package struct ClientsRequest: ControlRequest {
 
     /// A substring of the client identifier, or a pattern for the whole identifier if it contains `*` or `?`.
     package var search: String?
-    /// Like `search`, for the user name, the address, and any of the three. Earlier releases ignore these.
+    /// `user`, `address` and `anyField` work like `search`. They match the user name, the address, and any of
+    /// identifier, user name and address. Earlier releases ignore them.
     package var user: String?
     package var address: String?
     package var anyField: String?
@@ -91,7 +92,7 @@ package struct ClientsRequest: ControlRequest {
         package var queuedMessages: Int
         /// Set only if traffic was requested and the client is connected.
         package var traffic: Traffic?
-        /// Earlier releases omit the number of subscriptions, and whether the session outlives its connection.
+        /// The number of subscriptions. Earlier releases omit this field and `persistent`.
         package var subscriptions: Int?
         package var persistent: Bool?
         package var failover: FailoverExposure?
@@ -209,7 +210,7 @@ extension ClientsRequest.Item {
 }
 
 extension ClientsRequest.Traffic {
-    /// Messages and bytes in, bytes out, messages dropped.
+    /// The table cells for received messages, received bytes, sent bytes and dropped messages.
     fileprivate var columns: [String] {
         [
             "\(Int(self.receivedMessages))", StatusText.bytes(Int(self.receivedBytes)),

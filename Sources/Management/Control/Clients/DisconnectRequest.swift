@@ -23,13 +23,13 @@ package struct DisconnectRequest: ControlRequest {
     }
 
     package struct Response: Codable, Equatable, Sendable {
-        /// The client was connected here, or its session was.
+        /// Whether the client was connected to this node or had a session on it.
         package var found: Bool
         /// True if `temporaryBan` is in force but would be undone by a restart, because a write failed.
         package var storageFailed: Bool?
     }
 
-    /// - Throws: `ControlFailure` if the time is not valid.
+    /// - Throws: `ControlFailure` if the duration of the ban is out of range.
     package func respond(by broker: Broker) async throws -> Response {
         var storageFailed: Bool?
         if let temporaryBan {

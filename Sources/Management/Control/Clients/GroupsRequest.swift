@@ -75,7 +75,7 @@ extension GroupsRequest.Response {
                 groups.append(item)
                 continue
             }
-            // A faulty peer's counts must not trap.
+            // The sums wrap around, so that a faulty peer's counts cannot cause an overflow trap.
             sum.connectedMembers &+= item.connectedMembers
             sum.offlineMembers &+= item.offlineMembers
             sum.queuedMessages &+= item.queuedMessages

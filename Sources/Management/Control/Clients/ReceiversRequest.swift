@@ -22,7 +22,7 @@ package struct ReceiversRequest: ControlRequest {
 
     package struct Response: Codable, Equatable, Sendable {
         package var items: [Item]
-        /// There are more than are listed.
+        /// Whether there are more receivers than are listed.
         package var more: Bool
         /// Subscribers whose ACLs keep the message from them. Earlier releases omit this.
         package var denied: [Item]?
@@ -32,7 +32,8 @@ package struct ReceiversRequest: ControlRequest {
         package var client: ClientsRequest.Item
         /// The client's filters that matched.
         package var filters: [String]
-        /// Whether messages are queued while it is offline. Earlier releases omit this and the delay.
+        /// Whether messages are queued while the client is offline. Earlier releases omit this field and
+        /// `delaySeconds`.
         package var queues: Bool?
         /// For how long the oldest message has been waiting although the client is connected.
         package var delaySeconds: Int?

@@ -2,7 +2,7 @@ import LocalBroker
 
 /// The keys that changed most recently, so that a peer that is nearly up to date need not pull whole buckets.
 struct DirectoryJournal: Sendable {
-    /// Leaves room for JSON within `ControlMessage.peerResponseBytesMax`.
+    /// The size limit of a page's records, which leaves room for JSON within `ControlMessage.peerResponseBytesMax`.
     static let pageBytesMax: Int = 700_000
 
     private(set) var position: DirectorySyncRequest.Position

@@ -1,10 +1,10 @@
 /// The other members as one node sees them.
 struct DirectoryMembers: Codable, Equatable, Sendable {
-    /// Alive or suspected, with links enabled.
+    /// The members that are alive or suspected, and have links enabled.
     var reachable: Set<String> = []
-    /// Dead, or without links.
+    /// The members that are dead or have no links.
     var unreachable: Set<String> = []
-    /// Known only from before this node's restart.
+    /// The members that are known only from before this node's restart.
     var remembered: Set<String> = []
     var left: Set<String> = []
 

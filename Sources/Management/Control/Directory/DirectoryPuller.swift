@@ -9,7 +9,7 @@ actor DirectoryPuller {
     private static let membershipInterval: Duration = .milliseconds(250)
 
     private struct Peer {
-        /// How much of its directory this node has.
+        /// The position up to which this node has the peer's directory.
         var position: DirectorySyncRequest.Position?
         /// Whether the next pull ignores the position. Bucket pages have a longer timeout than recent changes.
         var comparesBuckets: Bool = false

@@ -7,14 +7,15 @@ import Support
 /// Changes, lists and replicates a node's users, roles and bans.
 package final class DirectoryService: Sendable {
     struct Timing: Sendable {
-        /// Between periodic pulls, and between attempts of a failed write.
+        /// The time between periodic pulls, and between retries of a failed write.
         var interval: Duration = .seconds(5)
         /// How long a change waits for members that are neither dead nor responding.
         var confirmation: Duration = .seconds(8)
-        /// For each of the two steps before a receipt. Together they stay below the request's timeout.
+        /// The timeout for each of the two steps before a receipt: pulling, and then storing and enforcing. Together
+        /// they stay below the request's timeout.
         var receiptStep: Duration = .seconds(1)
         var firstExchange: Duration = .seconds(30)
-        /// For a node without users or stored records, whose cluster probably has no directory.
+        /// Replaces `firstExchange` on a node without users or stored records, whose cluster probably has no directory.
         var firstExchangeIfUnused: Duration = .seconds(1)
         var surveyRetry: Duration = .milliseconds(300)
     }
@@ -25,7 +26,7 @@ package final class DirectoryService: Sendable {
     private let node: String
     private let support: DirectorySupport
     private let store: DirectoryStore
-    /// These three are nil without authenticated links.
+    /// `peers`, `puller` and `notifier` are nil without authenticated links.
     private let peers: (any DirectoryPeers)?
     private let puller: DirectoryPuller?
     private let notifier: DirectoryNotifier?
@@ -111,7 +112,7 @@ package final class DirectoryService: Sendable {
 
     package func stop() async {
         self.timer.cancel()
-        // The result is the cancellation.
+        // The task's only possible error is its cancellation, so the result is ignored.
         _ = await self.timer.result
         await self.puller?.stop()
         await self.store.stop()

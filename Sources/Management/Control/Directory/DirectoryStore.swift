@@ -5,7 +5,7 @@ import Support
 /// The only writer of a node's directory. Changes apply to logins at once, and are then enforced on connected clients
 /// and stored, independently of each other.
 actor DirectoryStore {
-    /// One of the two jobs that follow a change.
+    /// The state of one of the two jobs that follow a change: enforcing it or writing it to storage.
     private struct Job {
         var keys: Set<DirectoryKey> = []
         var isRunning: Bool = false
@@ -37,7 +37,7 @@ actor DirectoryStore {
         self.write = write
     }
 
-    /// A copy that shares its buckets. Work on it does not hold the lock that logins need.
+    /// A copy-on-write snapshot of the directory, which can be used without holding the lock that logins need.
     nonisolated var snapshot: Directory { self.shared.read { $0 } }
 
     var position: DirectorySyncRequest.Position { self.journal.position }

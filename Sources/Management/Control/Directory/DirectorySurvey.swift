@@ -4,7 +4,7 @@ import LocalBroker
 struct DirectorySurvey: Sendable {
     /// The node that was asked.
     var node: String
-    /// Includes that node. Peers that did not respond are reported by the other parts of the check.
+    /// The summary of each node, including `node`. Peers that did not respond are reported by other parts of the check.
     var summaries: [String: DirectorySyncRequest.Summary] = [:]
     /// Peers whose release has no directory.
     var unsupported: [String] = []

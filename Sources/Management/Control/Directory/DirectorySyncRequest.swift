@@ -2,7 +2,8 @@ package import LocalBroker
 
 /// A replication request. Responses contain password hashes, so only authenticated peers may ask.
 package enum DirectorySyncRequest: ControlRequest {
-    /// Asks for the records that changed after a position. The response has bucket digests if they are not known.
+    /// Asks for the records that changed after a position. If the peer cannot list them, it responds with its bucket
+    /// digests.
     case changes(after: Position?, digest: UInt64)
     case page(buckets: [UInt8], after: String?)
     /// Tells the peer to pull from `node` up to a position, and asks whether it has stored and applied the result.
@@ -13,7 +14,7 @@ package enum DirectorySyncRequest: ControlRequest {
 
     /// A point in one process's sequence of changes. It is never stored, so a restored backup cannot repeat it.
     package struct Position: Codable, Equatable, Sendable {
-        /// Random for each process.
+        /// A random number that identifies the process.
         var process: UInt64
         var sequence: UInt64
 
@@ -39,7 +40,7 @@ package enum DirectorySyncRequest: ControlRequest {
 
         var state: State
         var enforcesUsers: Bool
-        /// The responder may know of members that died before the asking node started.
+        /// The responder's view of the members, which may include some that died before the requesting node started.
         var members: DirectoryMembers
     }
 

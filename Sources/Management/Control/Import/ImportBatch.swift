@@ -18,7 +18,7 @@ package struct ImportBatch: Equatable, Sendable {
         case delivery
         /// PUBREC.
         case receipt
-        /// PUBLISH in a bridge's backlog; the number is its ID at the other broker.
+        /// PUBLISH in a bridge's backlog; the number is the message's ID at the broker from which it is imported.
         case backlog
     }
 

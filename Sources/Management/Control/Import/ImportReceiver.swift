@@ -7,7 +7,7 @@ import Synchronization
 
 /// Collects the parts of an `ImportBatch`, and imports it.
 package final class ImportReceiver: Sendable {
-    /// After this, the parts of a command that was interrupted are freed.
+    /// How long an incomplete upload is kept, as when its command was interrupted.
     private static let uploadTime: Duration = .seconds(300)
 
     private let upload: Mutex<(batch: UInt64, bytes: ByteBuffer, expiry: Task<Void, Never>)?> = Mutex(nil)
@@ -64,7 +64,8 @@ package final class ImportReceiver: Sendable {
             throw ControlFailure("the import data is not base64")
         }
         if request.offset == 0, request.isLast { return ByteBuffer(bytes: part) }
-        // Packets are larger than the records that count towards a queue's limit, and a buffer holds less than 4 GiB.
+        // The limit is generous, because packets are larger than the records that count towards a queue's limit. It is
+        // capped, because a buffer holds less than 4 GiB.
         let bytesMax: Int = min(2 * self.status.broker.queuedBytesMax + (256 << 20), 3 << 30)
         return try self.upload.withLock { upload in
             if request.offset == 0 {

@@ -5,7 +5,7 @@ import Support
 /// Uploads one part of an `ImportBatch`. The node imports the batch when it has the last part.
 package struct ImportRequest: ControlRequest {
     package static let command: String = "import"
-    /// Leaves room for base64 within `ControlMessage.requestBytesMax`.
+    /// The size of one part, which leaves room for its base64 encoding within `ControlMessage.requestBytesMax`.
     package static let partBytes: Int = 700_000
 
     /// The counts of a batch, or of a whole import.
@@ -85,15 +85,15 @@ package struct ImportRequest: ControlRequest {
     }
 }
 
-/// Asks one node which of some clients it has sessions for, and for the settings that affect an import.
+/// Asks one node which of the given clients have sessions on it, and for the settings that affect an import.
 package struct SessionsRequest: ControlRequest {
     package static let command: String = "sessions"
 
     package struct Bridge: Codable, Sendable {
         package var name: String
-        /// At the remote broker.
+        /// The bridge's client identifier at the remote broker.
         package var clientID: String
-        /// The local filters of its outgoing rules.
+        /// The local filters of the bridge's outgoing rules.
         package var filters: [String]
 
         package init(name: String, clientID: String, filters: [String]) {
@@ -107,7 +107,7 @@ package struct SessionsRequest: ControlRequest {
         /// Indices into the request's clients.
         var found: [Int]
         package var authenticatesClients: Bool
-        /// These two are nil from release 0.4.0.
+        /// This field and `bridges` are nil in a response from release 0.4.0.
         package var portsWithoutAuthentication: [Int]?
         package var bridges: [Bridge]?
     }

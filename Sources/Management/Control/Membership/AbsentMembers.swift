@@ -38,7 +38,7 @@ package struct AbsentMembers: Sendable {
             + self.all.filter { $0.sessions == .missing }.map(Alert.sessionsMissing)
     }
 
-    /// The missing sessions that no dead member explains.
+    /// The `node check` differences for missing sessions, except those of members that are already reported as dead.
     package var differences: [CheckRequest.Difference] {
         self.all.filter { $0.sessions == .missing && !self.dead.contains($0.name) }.map {
             CheckRequest.Difference(

@@ -59,7 +59,7 @@ package struct ForgetLocallyRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         package var isKnown: Bool
         package var isLive: Bool
-        /// How many messages the outbox has for it; nil from earlier releases.
+        /// The number of messages that the outbox holds for the member; nil from earlier releases.
         var backlog: Int?
     }
 }

@@ -78,7 +78,8 @@ package struct ForgetRequestHandler: Sendable {
         return ForgetLocallyRequest.Response(isKnown: isKnown, isLive: false, backlog: backlog)
     }
 
-    /// A stored record, a replica or an outbox can outlast its member's entry in the member list.
+    /// Whether this node has a stored record, a replica or an outbox for a member. These can outlast its entry in the
+    /// member list.
     private func holdsData(of name: String) async -> Bool {
         if await self.cluster?.absences().contains(where: { $0.name == name }) == true { return true }
         if await self.cluster?.absentDurableMembers().contains(name) == true { return true }
@@ -89,7 +90,8 @@ package struct ForgetRequestHandler: Sendable {
         return replicas.promotedReplicas.contains(where: { $0.primary == name })
     }
 
-    /// Consults all nodes, because another node may still reach the member or be the only one that remembers it.
+    /// Throws unless the member is known and has departed. All nodes are consulted, because another node may still
+    /// reach the member or be the only one that remembers it.
     private func requireDeparted(_ name: String) async throws {
         guard name != self.node else {
             throw ControlFailure(

@@ -9,9 +9,9 @@ package struct ClusterTraceRequest: ControlRequest {
         package var items: [TraceRequest.Item] = []
         package var next: [String: UInt64]
         package var missed: UInt64 = 0
-        /// Why nodes are not being traced.
+        /// An explanation for each node that could not be traced.
         package var warnings: [String] = []
-        /// Only in the response to the first request.
+        /// Whether the client is connected to any node. It is set only in the response to the first request.
         package var isConnected: Bool?
     }
 

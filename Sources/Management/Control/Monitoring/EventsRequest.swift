@@ -13,7 +13,7 @@ package struct EventsRequest: ControlRequest {
 
     package struct Item: Codable, Equatable, Sendable {
         package var time: String
-        /// Such as `connected`; docs/reference/http-api.md lists them.
+        /// The kind of event, such as `connected`. docs/reference/http-api.md lists the kinds.
         package var kind: String
         package var client: String?
         package var text: String
@@ -76,7 +76,8 @@ package struct EventsRequest: ControlRequest {
 }
 
 extension RecentEntries<EventsRequest.Recorded> {
-    /// Declared in this module, so that the compiler specializes `add` for this entry type.
+    /// Records an event. This method is declared in this module, so that the compiler specializes `add` for this entry
+    /// type.
     package func note(_ content: EventsRequest.Recorded.Content, of client: String?) {
         // The approximate size of an event apart from its strings.
         let bytes = 200 + (client?.utf8.count ?? 0)
@@ -102,7 +103,7 @@ package struct LogRequest: ControlRequest {
     package static let limitMax = 1000
 
     package struct Item: Codable, Equatable, Sendable {
-        /// Begins with the time.
+        /// The log line, which begins with its time.
         package var line: String
     }
 

@@ -9,7 +9,7 @@ package struct TraceRequest: ControlRequest {
     package var id: String
     /// The `next` value of the previous response.
     package var after: UInt64?
-    /// The same for a request that goes to several nodes.
+    /// The `after` value for each node, in a request that goes to several nodes.
     var afterByNode: [String: UInt64]?
 
     package init(id: String, after: UInt64? = nil) {
@@ -45,7 +45,7 @@ package struct TraceRequest: ControlRequest {
         package var dup: Bool?
         /// The first 256 bytes of the payload, if they are text.
         package var payload: String?
-        /// The same bytes in base64, if they are not text.
+        /// The first 256 bytes of the payload in base64, if they are not text.
         package var payloadBase64: String?
         package var payloadSize: Int?
         package var text: String?

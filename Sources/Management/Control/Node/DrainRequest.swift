@@ -10,7 +10,7 @@ package struct DrainRequest: ControlRequest {
         package var node: String
         /// How many clients are connected.
         package var clients: Int
-        /// How many nodes they are sent to.
+        /// The number of nodes to which the clients are redirected.
         package var servers: Int
 
         package init(node: String, clients: Int, servers: Int) {
@@ -35,7 +35,7 @@ package struct HandoverRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         /// How many persistent sessions are on the node.
         package var sessions: Int
-        /// The node has stopped migrating them.
+        /// Whether the node has stopped migrating sessions.
         package var isOver: Bool
         /// The time over which the node is configured to spread the disconnections.
         package var plannedSeconds: Int = 0

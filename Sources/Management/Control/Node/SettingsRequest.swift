@@ -6,7 +6,7 @@ package struct SettingsRequest: ControlRequest {
         package var setting: String
         /// Nil if it is not set and has no default.
         package var value: String?
-        /// Such as `command line`, `DUNLIN_DATA` or a file with a line; nil for a default.
+        /// The value's source, such as `command line`, `DUNLIN_DATA` or a file and line number; nil for a default.
         package var from: String?
 
         package init(setting: String, value: String?, from: String?) {

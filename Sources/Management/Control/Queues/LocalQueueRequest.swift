@@ -39,7 +39,7 @@ package struct LocalQueueRequest: ControlRequest {
 
     package struct Response: Codable, Sendable {
         var result: QueueRequest.Response
-        /// Nil if this node has no more.
+        /// The place at which to continue; nil at the end of this node's part of the queue.
         var next: Place?
     }
 
@@ -86,7 +86,8 @@ package struct LocalQueueRequest: ControlRequest {
             case .part(let part): return part
             case .missing where QueueScan.isGroup(scan.queue): return QueueScan.Part()
             case .missing: throw Self.sessionHasLeft
-            // A queue does not announce the end of a read or migration, so that deliveries need not check for waiters.
+            // A busy queue is polled. It does not announce the end of a read or migration, because every delivery would
+            // then have to check for waiters.
             case .busy: try await Task.sleep(for: .milliseconds(5))
             }
         }

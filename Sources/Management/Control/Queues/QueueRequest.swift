@@ -26,9 +26,9 @@ package struct QueueRequest: ControlRequest {
         package var qos: UInt8
         package var retain: Bool
         package var ageSeconds: Int?
-        /// This and the payload are unknown for a message in flight to a clean session.
+        /// The topic. Like the payload, it is unknown for a message in flight to a clean session.
         package var topic: String?
-        /// The first 256 bytes, as text if they are text, and otherwise in base64.
+        /// The first 256 bytes of the payload if they are text. Otherwise they are in `payloadBase64`.
         package var payload: String?
         package var payloadBase64: String?
         package var payloadSize: Int?
@@ -43,17 +43,17 @@ package struct QueueRequest: ControlRequest {
 
     package struct Response: Codable, Equatable, Sendable {
         package var queue: String
-        /// All queued and in-flight messages, before any were deleted. Only in the first response.
+        /// The number of queued and in-flight messages before any were deleted. It is set only in the first response.
         package var count: Int?
         package var items: [Item] = []
         package var deleted: Int = 0
         /// Matching messages that were not deleted, because their client is receiving them.
         package var kept: Int = 0
         package var next: String?
-        /// The nodes that may hold more.
+        /// The nodes that did not respond, and may hold more messages.
         package var nodes: [UnavailableNode] = []
 
-        /// Adds the response to the next request.
+        /// Merges the response to a follow-up request into this response.
         package mutating func append(_ other: Response) {
             self.items += other.items
             self.deleted += other.deleted
@@ -66,7 +66,7 @@ package struct QueueRequest: ControlRequest {
     struct Cursor: Codable, Sendable {
         /// The nodes that are still to be visited.
         var nodes: [String]
-        /// The place on the first of them.
+        /// The position within the first node's part of the queue.
         var place: LocalQueueRequest.Place?
     }
 

@@ -23,7 +23,7 @@ package struct ControlDirectory: Equatable {
     /// Only root can create folders in `/run`, so this folder's owner can be trusted.
     private static let system = "/run/dunlin"
 
-    /// Has no trailing slash.
+    /// The folder's path, without a trailing slash.
     package let path: String
 
     package init(path: String) {
@@ -76,7 +76,8 @@ package struct ControlDirectory: Equatable {
         }
     }
 
-    /// Whether only this user, or one whom root trusts with the folder, can have put sockets into it.
+    /// Whether only this user, root, or the owner that root has chosen for `/run/dunlin` can have put sockets into the
+    /// folder.
     package func isTrusted(by userID: UInt32) -> Bool {
         guard let owner = self.owner, owner.isDirectory, owner.isClosed else { return false }
         return owner.userID == userID || owner.userID == 0 || self.path == Self.system
@@ -93,7 +94,7 @@ package struct ControlDirectory: Equatable {
     private struct Owner {
         var userID: UInt32
         var isDirectory: Bool
-        /// Only the owner may write to it.
+        /// Whether only the owner may write to the folder.
         var isClosed: Bool
     }
 

@@ -19,7 +19,7 @@ package final class LocalSocket {
         /// The socket exists, but its process has exited.
         case dead
         case live
-        /// It cannot be examined, or is not a socket.
+        /// The path cannot be examined, or is not a socket.
         case unknown(String)
     }
 

@@ -29,7 +29,7 @@ package struct BrokerSection: StatusSection {
     package var willsSuperseded: UInt64?
     package var payloadBytesReceived: UInt64
     package var payloadBytesSent: UInt64
-    /// By reason.
+    /// The numbers of dropped messages, by reason.
     package var dropped: [String: UInt64]
     /// Nil from nodes of older releases.
     package var discarded: [String: UInt64]?

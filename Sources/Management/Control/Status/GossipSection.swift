@@ -15,7 +15,7 @@ package struct GossipSection: StatusSection {
 
     package var text: String {
         let count = { (name: String) in self.counters[name] ?? 0 }
-        // In the order in which a member passes through them.
+        // The states are listed in the order in which a member passes through them.
         let members = MemberState.allCases.compactMap { state in
             self.members["\(state)"].flatMap { $0 > 0 ? "\($0) \(state)" : nil }
         }
@@ -51,7 +51,7 @@ extension GossipSection {
         }
     }
 
-    /// The same statistics as topics below `$SYS/broker`.
+    /// The gossip statistics as topics below `$SYS/broker`.
     package static func systemTopicValues(
         members: [Member],
         statistics: GossipStatistics

@@ -23,7 +23,7 @@ package struct LinksSection: StatusSection {
         package var name: String
         package var bootEpoch: UInt64
         package var state: State
-        /// Why there is no connection, or no direct one; nil if there is, or during the first attempt.
+        /// Why the link is down or relayed; nil if it is connected directly, or during the first connection attempt.
         package var reason: String?
         /// The nodes that relay the links to and from the peer, if the two cannot reach each other.
         package var via: String?
@@ -189,7 +189,8 @@ extension LinksSection.Peer {
         ].map(\.escaped)
     }
 
-    /// Bytes as they were sent, and in brackets before compression.
+    /// Formats the bytes transferred in one direction, followed in parentheses by their uncompressed size if that is
+    /// larger.
     private func traffic(_ direction: String) -> String {
         let bytes = self.counters["bytes_\(direction)"] ?? 0
         let raw = self.counters["bytes_\(direction)_raw"] ?? 0

@@ -5,9 +5,9 @@ package struct ReplicasSection: StatusSection {
     /// A replica node that has this node's replica, or is receiving it.
     package struct ReplicaNode: Codable, Equatable, Sendable {
         package var name: String
-        /// It has everything that this node has acknowledged.
+        /// Whether the replica has everything that this node has acknowledged.
         package var inSync: Bool
-        /// The last batch that it has.
+        /// The last batch that the replica has.
         package var batch: UInt64
 
         package enum CodingKeys: String, CodingKey {
@@ -35,7 +35,7 @@ package struct ReplicasSection: StatusSection {
     /// A promoted replica, which serves a failed node's sessions on this node.
     package struct PromotedReplica: Codable, Equatable, Sendable {
         package var primary: String
-        /// The number of sessions that it still has.
+        /// The number of sessions that the promoted replica still has.
         package var sessions: Int
 
         private enum CodingKeys: String, CodingKey {

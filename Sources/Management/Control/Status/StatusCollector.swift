@@ -11,7 +11,7 @@ package struct StatusCollector: Sendable {
     package let cluster: ClusterService?
     package let gossip: GossipNode?
     package let bridges: @Sendable () async -> [BridgesRequest.Item]
-    /// Adds what only the owner of these parts knows.
+    /// Adds the fields that only the `ClusterNode` knows, such as the state of the virtual address.
     private let complete: @Sendable (inout StatusRequest.Response) -> Void
 
     package init(

@@ -11,7 +11,7 @@ package enum StatusText {
         TextTable.render(rows.map { row in row.enumerated().map { $0.offset == 0 ? "  \($0.element)" : $0.element } })
     }
 
-    /// Counters above 0, by name.
+    /// Formats the nonzero counters, sorted by name.
     package static func counters(_ counters: [String: UInt64]) -> String {
         let counted = counters.filter { $0.value > 0 }.sorted { $0.key < $1.key }
         guard !counted.isEmpty else { return "none" }
@@ -20,7 +20,7 @@ package enum StatusText {
         )
     }
 
-    /// In the two largest units.
+    /// Formats a duration in its two largest units.
     package static func duration(seconds: Int) -> String {
         let units = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)]
         guard let first = units.firstIndex(where: { seconds >= $0.1 }) else { return "0 s" }
@@ -30,7 +30,7 @@ package enum StatusText {
         return rest == 0 ? whole : "\(whole) \(rest) \(units[first + 1].0)"
     }
 
-    /// With one decimal place.
+    /// Formats a size in binary units, with one decimal place from 1 KiB upwards.
     package static func bytes(_ count: some BinaryInteger) -> String {
         var value = UInt64(clamping: count)
         guard value >= 1024 else { return "\(value) B" }

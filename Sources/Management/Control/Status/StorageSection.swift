@@ -11,7 +11,7 @@ package struct StorageSection: StatusSection {
     package var corruption: Corruption?
     /// Why the disk is failing; nil if it works, even if it is full.
     package var error: String?
-    /// Nil if the system does not count them.
+    /// The bytes that the process has written to disks; nil if the system does not count them.
     package var writtenBytes: UInt64?
     package var writtenBytesPerDay: UInt64?
 

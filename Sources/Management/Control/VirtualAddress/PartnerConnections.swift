@@ -8,7 +8,8 @@ package struct PartnerConnections: Sendable {
         var open: [UInt64: VirtualClient.Endpoint] = [:]
     }
 
-    /// A host that has lost the address closes its connections, but can no longer tell their clients.
+    /// How long a closed connection stays listed. A host that has lost the address closes its connections, but can no
+    /// longer tell their clients.
     private static let lingerTime: TimeAmount = .seconds(30)
     private static let lingeringMax: Int = 100_000
 

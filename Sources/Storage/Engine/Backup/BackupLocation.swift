@@ -15,7 +15,7 @@ struct BackupLocation {
     /// atomically.
     let draft: String
 
-    /// - Throws: `BackupError` if something has that name already, or nothing can be created there.
+    /// - Throws: `BackupError` if the path already exists, or the temporary directory cannot be created.
     init(_ path: String) throws {
         var path = path
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
@@ -26,14 +26,14 @@ struct BackupLocation {
             throw BackupError("\(path) already exists; specify a new directory")
         }
         self.path = path
-        // mkdtemp replaces these six letters.
+        // mkdtemp replaces the trailing XXXXXX.
         var template = Array("\(path).part-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw BackupError("cannot create \(path): \(DataBackup.reason)") }
         self.draft = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
     }
 
-    /// - Throws: `BackupError` if the file system has less free space than this. A backup must not fill it, because a
-    ///   node on the same file system could then store nothing.
+    /// - Throws: `BackupError` if the file system has less than `bytes` free. A backup must not fill the file system,
+    ///   because a node that shares it could then store nothing.
     func requireRoom(for bytes: Int) throws {
         var status = statvfs()
         // If the free space is unknown, the backup fails later if it runs out.

@@ -2,7 +2,7 @@ import DunlinFiles
 
 /// Recognizes file systems that are unsuitable for a data directory.
 package enum DataMedium: Equatable, Sendable {
-    /// This includes an overlay whose changes go to memory, as on a read-only Raspberry Pi image.
+    /// A file system in memory, or an overlay whose changes go to memory, as on a read-only Raspberry Pi image.
     case memory
     case btrfs
 
@@ -25,7 +25,8 @@ package enum DataMedium: Equatable, Sendable {
         private static func path(_ field: Substring) -> String { String(field).replacing("\\040", with: " ") }
     }
 
-    /// raspi-config's initramfs puts the changes here, in a tmpfs that the running system does not see.
+    /// The directory in which raspi-config's initramfs keeps an overlay's changes. It is in a tmpfs that the running
+    /// system does not see.
     private static let raspberryPiOverlay: String = "/upper/data"
 
     /// Nil for an ordinary disk, or if the medium cannot be determined. The directory need not exist yet.

@@ -68,7 +68,7 @@ package struct DataReplacement {
         try FileCopy.names(folder).filter { !self.keeps.contains($0) && !$0.hasPrefix(Self.asidePrefix) }
     }
 
-    /// The database moves last, so that an interrupted step is recognized as still to be done.
+    /// Moves files between folders. The database moves last, so that an interrupted move is recognized as unfinished.
     private static func move(_ names: [String], from source: String, to target: String) throws {
         for name in names.filter({ $0 != SQLiteStorage.fileName }) + names.filter({ $0 == SQLiteStorage.fileName }) {
             try DurableFile.move("\(source)/\(name)", to: "\(target)/\(name)")
@@ -77,7 +77,8 @@ package struct DataReplacement {
         try DurableFile.syncDirectory(source)
     }
 
-    /// The contents come first, because their new owner could otherwise replace them with links meanwhile.
+    /// Changes the owner of a path recursively, if the process runs as root. A directory changes after its contents,
+    /// because its new owner could otherwise replace them with links meanwhile.
     private static func give(_ path: String, to owner: stat) throws {
         var status = stat()
         if lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR {

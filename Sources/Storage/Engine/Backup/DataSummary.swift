@@ -11,7 +11,7 @@ package struct DataSummary: Sendable {
     /// The prefix of the settings that hold users, roles and bans.
     private static let directoryPrefix: String = "directory/"
 
-    /// It has no sessions, retained messages, users, roles or bans.
+    /// Whether the directory has no sessions, retained messages, users, roles or bans.
     package private(set) var isEmpty: Bool = true
     private var settings: [String: String] = [:]
 

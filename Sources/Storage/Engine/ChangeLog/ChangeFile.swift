@@ -56,7 +56,7 @@ final class ChangeFile: Sendable {
         return bytes
     }
 
-    /// A file that cannot be removed is harmless, because its generation matches no database.
+    /// Removes the file and ignores errors. A leftover file is harmless, because its generation matches no database.
     static func remove(in directory: String) {
         _ = unlink(Self.path(in: directory))
     }

@@ -5,9 +5,9 @@ import DunlinFiles
 /// A small write costs one append and at most one sync, and its changes wait in a `ChangeOverlay`. A commit applies
 /// the overlay and begins a new generation in one transaction, after which the file is reused from its start.
 struct ChangeLog: Sendable {
-    /// The database needed a log file, but there was none.
+    /// Whether the database referred to a log file that did not exist at startup.
     let wasMissing: Bool
-    /// The file that was found lacked its end.
+    /// Whether the log file that was found at startup lacked its end marker.
     let wasIncomplete: Bool
     private(set) var overlay: ChangeOverlay
     var policy: ChangeLogPolicy = ChangeLogPolicy()
@@ -141,7 +141,7 @@ struct ChangeLog: Sendable {
         self.commits = commits
         self.isSynced = isSynced
         self.policy.onCommitted(capacity: capacity, isSynced: isSynced)
-        // The end marker lets the next start notice if the database has lost this commit. Nothing else depends on it.
+        // The end marker only serves to let the next start notice if the database has lost this commit.
         if capacity > 0 { try? self.file?.write(self.encode([]), at: 0) }
         guard isEnding else { return }
         self.file = nil
@@ -150,7 +150,7 @@ struct ChangeLog: Sendable {
         ChangeFile.remove(in: self.directory)
     }
 
-    /// The file must exist before the database refers to it.
+    /// Creates the log file if necessary. It must exist before the database refers to it.
     ///
     /// - Returns: the capacity of the next generation; 0 if writes must go to the tables.
     private mutating func prepareFile() -> Int {

@@ -2,10 +2,12 @@
 struct ChangeLogPolicy: Sendable {
     /// Bounds the memory for unapplied changes and the time for a replay. Part of the file format.
     static let capacityMax: Int = 2 << 20
-    /// A larger write amortizes its own transaction, so logging it first would only write it once more.
+    /// The size limit of a logged write. A larger write justifies its own transaction, so logging it would only write
+    /// the data twice.
     private static let recordBytesMax: Int = 128 << 10
     private static let recordChangesMax: Int = 2048
-    /// The lower limit that applies for some commits after most of a full log had to be copied into the tables.
+    /// A lower size limit, which applies for `backlogCommits` commits after most of a full log had to be copied into
+    /// the tables.
     private static let backlogRecordBytesMax: Int = 32 << 10
     private static let backlogCommits: Int = 256
     /// The age up to which non-durable records may be overwritten before their checkpoint is on the disk.
@@ -95,7 +97,8 @@ struct ChangeLogPolicy: Sendable {
         self.deletedBytes += bytes
     }
 
-    /// After a crash or a failure it is unknown what is on the disk, so only a synced commit may follow.
+    /// Forbids appends until the next commit, and makes that commit synced. This is needed after a crash or a failure,
+    /// when the contents of the disk are unknown.
     mutating func seal() {
         self.capacity = 0
         self.mayHaveDurableRecords = true

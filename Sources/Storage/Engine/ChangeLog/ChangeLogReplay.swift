@@ -2,7 +2,7 @@
 struct ChangeLogReplay {
     enum Condition: Equatable {
         case complete
-        /// The end is missing. A power failure leaves this, but so does corruption of the last records.
+        /// The end marker is missing, because of a power failure or corruption of the last records.
         case incomplete
         /// Changes that were on the disk are lost.
         case corrupt(reason: String)
@@ -16,11 +16,11 @@ struct ChangeLogReplay {
     /// The intact writes after the first gap.
     private(set) var laterWrites: [[StorageChange]] = []
 
-    /// The commit that the log follows if that is not the database's last one; otherwise 0.
+    /// The number of the commit that began the log's generation, if that is not the database's generation; otherwise 0.
     private(set) var foreignCommit: UInt64 = 0
 
     /// - Parameters:
-    ///   - generation: the database's; 0 if its tables are complete.
+    ///   - generation: the generation that the database names; 0 if its tables are complete.
     ///   - commits: the database's commit counter; 0 to skip the check for a log that is ahead of it, as for a backup.
     init(_ log: [UInt8], generation: UInt64, commits: UInt64 = 0) {
         let named: UInt64 = ChangeRecord.generation(in: log, at: 0)
@@ -62,7 +62,8 @@ struct ChangeLogReplay {
     }
 
     private static func nextHeader(in log: [UInt8], after offset: Int, generation: UInt64) -> Int {
-        // The top byte is never 0, so this skips the zeros at the end of the file quickly.
+        // A generation's top byte is never 0, so searching for that byte skips the zeros at the end of the file
+        // quickly.
         let top: UInt8 = UInt8(generation >> 56)
         var index: Int = offset + 8
         while index < log.count {
@@ -72,7 +73,8 @@ struct ChangeLogReplay {
         return log.count
     }
 
-    /// A record of format 3 has a length and a checksum, which is seeded with the previous one.
+    /// Reads a log of format 3, in which each record has a length and a checksum seeded with the previous record's
+    /// checksum.
     private mutating func readFormat3(_ log: [UInt8], generation: UInt64) {
         var seed: UInt64 = generation
         var rest: ArraySlice<UInt8> = log[...]

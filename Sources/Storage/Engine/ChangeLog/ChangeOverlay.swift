@@ -2,7 +2,8 @@
 ///
 /// Applying it is idempotent, so it stays valid if the tables already contain a part of it.
 struct ChangeOverlay: Sendable {
-    /// Upper bounds for the message numbers in two tables. A deletion above them only cancels its put.
+    /// Upper bounds for the message numbers in the message and delivery tables. A higher number has no row, so deleting
+    /// it only removes its entry from the overlay.
     struct Bounds: Sendable {
         var messages: Int64 = .max
         var deliveries: Int64 = .max
@@ -98,7 +99,7 @@ struct ChangeOverlay: Sendable {
 
     // MARK: Reading
 
-    /// The last put or deletion of a message; nil if the tables decide.
+    /// The last put or deletion of a message; nil if the overlay has neither, so that the table must be read.
     func change(ofMessage number: UInt64) -> StorageChange? { self.entry(.message(number))?.change }
 
     func affectsDeliveries(of session: UInt64) -> Bool {

@@ -5,7 +5,8 @@ struct ChangeRecord {
     static let headerBytes: Int = 20
     private static let followsSyncBit: UInt64 = 1 << 31
 
-    /// Everything before this record was on the disk when it was written, so a power failure cannot have torn that.
+    /// Whether all earlier records were on the disk when this one was written, so that a power failure cannot have torn
+    /// them.
     let followsSync: Bool
     let changes: [StorageChange]
     /// The offset of the next record.

@@ -21,7 +21,7 @@ struct RowKey: Hashable, Comparable, Sendable {
         }
     }
 
-    /// For keys of tables that are ordered by session.
+    /// Whether the row belongs to a session. This is valid only for tables that are ordered by session.
     func belongs(to session: UInt64) -> Bool { self.first == Int64(bitPattern: session) }
 
     func hash(into hasher: inout Hasher) {

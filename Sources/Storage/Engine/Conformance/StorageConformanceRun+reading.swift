@@ -40,7 +40,7 @@ extension StorageConformanceRun {
         }
     }
 
-    /// Different topics must stay different.
+    /// Checks that topics and filters are compared byte by byte.
     private mutating func checkBytes() async throws {
         let texts: [[UInt8]] = [[0x41], [0x61], [0x61, 0x20], [0x61, 0xcc, 0x81], [0xc3, 0xa1]]
         let rule =
@@ -63,7 +63,7 @@ extension StorageConformanceRun {
     private mutating func checkSizes() async throws {
         let name = String(repeating: "n", count: 65_535)
         let record = [UInt8](repeating: 0xff, count: 1 << 20)
-        // They differ in the last byte only.
+        // The two topics differ only in the last byte.
         let topics = [UInt8(ascii: "a"), UInt8(ascii: "b")].map { [UInt8](repeating: 0x74, count: 65_534) + [$0] }
         var values: [StoredValue] = [
             StorageSamples.session(1, clientID: name, userName: name),

@@ -135,7 +135,7 @@ extension StorageConformanceRun {
 
     // MARK: Closing
 
-    /// What was written must be there when the storage is opened again.
+    /// Checks that written values are still present after the storage is closed and reopened.
     mutating func checkReopening(_ open: () async throws -> any Storage) async {
         await self.check { run in
             let values = StorageSamples.extremes

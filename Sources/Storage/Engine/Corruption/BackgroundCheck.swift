@@ -3,7 +3,7 @@ import Synchronization
 
 /// Checks a database that is in use, on a connection and thread of its own.
 ///
-/// It finds what checksums cannot when rows are read one by one, such as rows that a corrupt page no longer lists.
+/// It finds corruption that row checksums cannot reveal, such as rows that a corrupt page no longer lists.
 final class BackgroundCheck: Sendable {
     /// A scrub reads this much at a time, and at most 8 MiB a second, so that writes are not delayed.
     private static let stepBytes: Int = 256 << 10
@@ -32,7 +32,7 @@ final class BackgroundCheck: Sendable {
         }
     }
 
-    /// Slowly replaces the kernel's cache of the database with the contents of the medium, and then checks those.
+    /// Slowly reloads the kernel's cache of the database from the medium, and then checks the database.
     func scrub() async throws -> DatabaseError? {
         let size: Int = await Self.inBackground {
             self.file.withLock { (file) -> Int in
@@ -46,7 +46,8 @@ final class BackgroundCheck: Sendable {
             // The pause limits the read rate, which leaves the medium to the writes.
             try await Task.sleep(for: Self.stepPause)
             await Self.inBackground {
-                // The check finds the unreadable blocks that are in use.
+                // Read errors are ignored here, because the check that follows finds the unreadable blocks that are in
+                // use.
                 for offset in stride(from: start, to: min(size, start + Self.stepBytes), by: BlockReader.blockBytes) {
                     _ = self.file.withLock { $0?.block(at: offset) }
                 }
@@ -61,7 +62,7 @@ final class BackgroundCheck: Sendable {
         }
     }
 
-    /// Call it after the storage's own connection is closed.
+    /// Closes the file. Call this after the storage's own connection is closed, because it releases SQLite's locks.
     func close() {
         self.file.withLock { $0 = nil }
     }

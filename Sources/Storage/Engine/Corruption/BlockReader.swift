@@ -58,7 +58,7 @@ final class BlockReader: Sendable {
 
     func evict() { Self.evict(self.descriptor) }
 
-    /// Whether the medium has what the kernel's cache has. Nothing may write to the file meanwhile.
+    /// Whether the file's contents on the medium match the kernel's cache. Nothing may write to the file meanwhile.
     func matchesCache() -> Bool {
         func digest() -> UInt64 {
             stride(from: 0, to: self.size, by: Self.blockBytes).reduce(0) { (hash: UInt64, offset: Int) -> UInt64 in

@@ -64,7 +64,7 @@ enum CorruptDatabase {
         where file.hasPrefix(path + ".damaged-")
             && !(Self.suffixes + ["-changes"]).contains(where: { file == aside + $0 })
         {
-            // What remains is deleted by the next repair.
+            // If this fails, the next repair deletes the file.
             _ = unlink(file)
         }
     }

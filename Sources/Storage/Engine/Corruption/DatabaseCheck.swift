@@ -1,12 +1,13 @@
 /// Looks for corruption in a whole database.
 enum DatabaseCheck {
-    /// Checking a larger database would delay the start. SQLite before 3.41 cannot interrupt the check of its trees.
+    /// The size of the largest database that is checked at startup. A larger one would delay the start, because SQLite
+    /// before 3.41 cannot interrupt the check of its B-trees.
     private static let startupBytesMax: Int = 8 << 20
 
     /// Checks a small database completely. A large one is left to `BackgroundCheck`.
     ///
     /// - Returns: whether all rows have been verified.
-    /// - Throws: `DatabaseError`, of kind `corrupt` if there is a finding.
+    /// - Throws: `DatabaseError`, of kind `corrupt` if corruption is found.
     static func runAtStartup(on database: Database, within time: Duration) throws -> Bool {
         // No row checksum covers these columns, so a corrupt name would otherwise show only when every write fails.
         if try database.hasChecksums {
@@ -18,7 +19,7 @@ enum DatabaseCheck {
     }
 
     /// - Returns: false if `shouldStop` has ended the check.
-    /// - Throws: `DatabaseError`, of kind `corrupt` if there is a finding.
+    /// - Throws: `DatabaseError`, of kind `corrupt` if corruption is found.
     @discardableResult
     static func run(
         on database: Database,
@@ -30,7 +31,7 @@ enum DatabaseCheck {
                 do {
                     try Self.check(database, verifiesRows: verifiesRows)
                 } catch let error as DatabaseError where error.kind != .interrupted {
-                    // SQLite also reports a read that fails just once as corruption.
+                    // SQLite also reports a transient read error as corruption, so the check is repeated once.
                     try Self.check(database, verifiesRows: verifiesRows)
                 }
             }

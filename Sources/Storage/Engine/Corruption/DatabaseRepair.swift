@@ -131,7 +131,7 @@ struct DatabaseRepair: Sendable {
         // Only the last transactions are synced, which also covers the earlier ones.
         try target.setSyncsCommits(false)
         var (generation, commits): (UInt64, UInt64) = (0, 1)
-        // If it cannot be opened, nothing can be read.
+        // If the corrupt database cannot be opened, no rows are salvaged from it.
         if let source: Database = try? Database(path: self.path) {
             // With this, SQLite reads a file that is shorter than its header says, and ignores errors in the schema.
             try? source.execute(sql: "PRAGMA writable_schema = ON")
@@ -139,7 +139,7 @@ struct DatabaseRepair: Sendable {
                 var salvage = TableSalvage(table, from: source, to: target)
                 try salvage.run()
             }
-            // Without these, the log's own generation is used.
+            // If the generation is unreadable, the replay uses the generation that the log itself names.
             generation = (try? ChangeLogTable.generation(of: source)) ?? 0
             commits = (try? ChangeLogTable.commits(of: source)) ?? 1
         }

@@ -2,8 +2,8 @@ import CDunlinSQLite
 
 /// The SQL function `row_checksum`, which covers the contents of a row. SQLite itself checks only its trees.
 ///
-/// Unlike page checksums, these stay valid when another program checkpoints the database, also cover the write-ahead log,
-/// and can be added without rewriting the file.
+/// Unlike page checksums, row checksums stay valid when another program checkpoints the database, also cover the
+/// write-ahead log, and can be added without rewriting the file.
 enum RowChecksum {
     /// Tables that are not rewritten by the flow of messages.
     private static let longLived: [StorageTable] = [.settings, .sessions, .subscriptions, .receipts, .wills, .retained]

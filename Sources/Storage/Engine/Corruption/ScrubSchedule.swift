@@ -7,7 +7,7 @@ struct ScrubSchedule: Sendable {
 
     private(set) var pause: Duration = .seconds(30)
 
-    /// A large database reaches the longest pause sooner.
+    /// Lengthens the pause before the next scrub. A database that is slow to scrub reaches the longest pause sooner.
     mutating func onScrubbed(taking duration: Duration) {
         self.pause = min(max(self.pause * 4, duration * 50), Self.pauseMax)
     }

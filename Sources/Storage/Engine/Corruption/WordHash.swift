@@ -8,7 +8,7 @@ enum WordHash {
         return rotated &* 0x9e37_79b1_85eb_ca87
     }
 
-    /// Mixes in the length, and then each little-endian word. A partial last word is padded with zeros.
+    /// Hashes the length, and then each little-endian word. A partial last word is padded with zeros.
     ///
     /// - Parameter bytes: raw memory, so that eight bytes can be loaded at a time.
     static func mix(_ seed: UInt64, bytes: UnsafeRawBufferPointer) -> UInt64 {

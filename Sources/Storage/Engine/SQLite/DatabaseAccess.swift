@@ -17,7 +17,8 @@ struct DatabaseAccess: Sendable {
         let isWithoutLog = DatabaseLog.isMissing(of: path)
         let queue = try DatabaseQueue(path: path)
         return try queue.inDatabase { database in
-            // Setting the journal mode writes the header, after which this would have no effect.
+            // `auto_vacuum` must be set first, because setting the journal mode writes the header, which fixes its
+            // value.
             if isShrinkable { try database.execute(sql: "PRAGMA auto_vacuum = INCREMENTAL") }
             guard try database.text("PRAGMA journal_mode = WAL") == "wal" else {
                 throw StorageError.notUsable(path: path, reason: "SQLite cannot use a write-ahead log in this location")
@@ -46,7 +47,7 @@ struct DatabaseAccess: Sendable {
         for (path, access) in [(first, Database.Access.readOnly), (path, .readWrite)] {
             // The error is ignored because its cause, the lack of space, is known.
             guard let queue = try? DatabaseQueue(path: path, access) else { continue }
-            // With exclusive access the index needs no file.
+            // With exclusive locking, SQLite keeps the write-ahead log's index in memory and needs no file for it.
             if access == .readWrite { try? queue.inDatabase { try $0.execute(sql: "PRAGMA locking_mode = EXCLUSIVE") } }
             guard let isPresent = try? queue.inDatabase(SQLiteSchema.isPresent) else { continue }
             let lacksLog = isWithoutLog && (try? queue.inDatabase(DatabaseLog.isNeeded)) == true

@@ -28,7 +28,8 @@ final class DatabaseLog: Sendable {
 
     /// SQLite's own default.
     private static let pagesMax = 1000
-    /// With few writes, the file would otherwise grow for hours, and one corrupt page would hide all later ones.
+    /// A write after this interval triggers a checkpoint. With few writes, the log would otherwise grow for hours, and
+    /// one corrupt page would hide all later ones.
     private static let intervalMax: Duration = .seconds(600)
 
     private let state = Mutex(State())
@@ -70,7 +71,8 @@ final class DatabaseLog: Sendable {
         }
     }
 
-    /// Moves the log into the database. Until that is complete, the flag says that the database lacks something.
+    /// Moves the log into the database, and leaves the flag set there to show that the database is incomplete without
+    /// its log.
     ///
     /// - Throws: `DatabaseError`. No data is lost, since the changes are still in the log.
     func checkpoint(_ database: Database) throws {
@@ -98,8 +100,8 @@ final class DatabaseLog: Sendable {
         try? self.checkpoint(database)
     }
 
-    /// Must be called before the database is closed. Closing moves the whole log into it, so it must have no flag, and
-    /// a failed checkpoint may have left one.
+    /// Clears a flag that a failed checkpoint may have left set in the log. Call this before the database is closed,
+    /// because closing moves the whole log into the database, which must then have no flag.
     func end(_ database: Database) throws {
         guard !self.state.withLock({ $0.isFlagged }) else { return }
         try self.setFlag(false, database)

@@ -13,7 +13,7 @@ import Darwin
 /// exits, even by a crash.
 package final class DirectoryLock: Sendable {
     private struct State {
-        /// Negative after the release.
+        /// The locked file's descriptor; negative once the lock is released.
         var descriptor: CInt
         /// The directory itself is locked, because there was no space for the lock file that other processes look for.
         var isTemporary = false
@@ -22,14 +22,14 @@ package final class DirectoryLock: Sendable {
     private let directory: String
     private let state: Mutex<State>
 
-    /// - Throws: `StorageError` if another process holds it or the directory cannot be used.
+    /// - Throws: `StorageError` if another process holds the lock or the directory cannot be used.
     init(_ directory: String) throws(StorageError) {
         if mkdir(directory, 0o750) != 0, errno != EEXIST {
             throw .notUsable(path: directory, reason: Self.reason(errno, directory))
         }
         self.directory = directory
         self.state = Mutex(try Self.take(directory))
-        // Otherwise a power loss could remove a new directory with everything in it.
+        // Without this sync, a power loss could remove a new directory with everything in it.
         DurableFile.syncDirectoryIfPossible(directory + "/..")
     }
 
@@ -82,7 +82,7 @@ package final class DirectoryLock: Sendable {
 
     /// Checks whether the directory could be locked, now or when the process that has the lock ends. Changes nothing.
     ///
-    /// - Throws: `StorageError` if not.
+    /// - Throws: `StorageError` if the directory cannot be used.
     package static func check(_ directory: String) throws(StorageError) -> Use {
         // The dot ensures that the path is a directory. A node can start even if the disk is temporarily unwritable.
         if access(directory + "/.", R_OK | W_OK | X_OK) != 0, WriteObstacle(errno) == nil {

@@ -10,7 +10,7 @@ struct IncrementalVacuum: Sendable {
     private var compaction = MessageCompaction()
 
     /// Whether these changes must bypass the change log. Deleted messages must return their space at once, and the
-    /// unused pages must be counted before the first of them.
+    /// unused pages must be counted before the first deletion.
     func needsCommit(of changes: [StorageChange]) -> Bool {
         self.fewestUnusedPages == .max || changes.contains { if case .delete(.message) = $0 { true } else { false } }
     }

@@ -23,10 +23,11 @@ enum SQLiteBackup {
         var isCopied: Bool = false
         // Another attempt is needed only if the node has just finished applying its change log on a full disk.
         while !isCopied {
-            // These records either continue the snapshot, or a later commit has put all of them into it.
+            // The log is read before the snapshot, so its records either continue the snapshot or are all contained in
+            // it.
             changeLog = try readChangeLog()
-            // One transaction, so that all steps see the same state. Without it a step that finds later writes would
-            // start again. Writers do not wait for it.
+            // All steps share one read transaction, so that they see the same state. Otherwise the backup would restart
+            // after each concurrent write. Writers do not wait for this transaction.
             try source.inTransaction(.deferred) {
                 try self.validate(source, path)
                 if try ChangeLogTable.isPartlyApplied(source) {

@@ -32,11 +32,11 @@ struct SQLiteHeader: Equatable {
         self.init(bytes)
     }
 
-    /// - Parameter bytes: the first hundred; see SQLite's description of its file format.
+    /// - Parameter bytes: the file's first 100 bytes; see SQLite's description of its file format.
     init?(_ bytes: [UInt8]) {
         guard bytes.count == 100, bytes.starts(with: Array("SQLite format 3\0".utf8)) else { return nil }
         let number = { (offset: Int) in bytes[offset..<offset + 4].reduce(UInt32(0)) { $0 << 8 | UInt32($1) } }
-        // This number rises with every change of the schema.
+        // The number at offset 40 increases with every change of the schema.
         self.isEmpty = number(40) == 0
         self.version = Int(Int32(bitPattern: number(60)))
         self.applicationID = Int32(bitPattern: number(68))

@@ -1,6 +1,7 @@
 /// The statements that carry out changes. Each is prepared once by the connection that it runs on.
 enum SQLiteStatements {
-    /// Messages and deliveries go in the order of their keys: rows that are appended fill their pages, so fewer are written.
+    /// Applies changes, with messages and deliveries in key order. Appended rows fill their pages, so fewer pages are
+    /// written.
     static func apply(_ changes: [StorageChange], to database: Database) throws {
         var order: [(session: UInt64, message: UInt64, index: Int)] = []
         var others: [Int] = []
@@ -160,7 +161,7 @@ enum SQLiteStatements {
 }
 
 extension UInt64 {
-    /// Keeps the order of all numbers. For stamps, which a peer may set to anything.
+    /// An encoding that preserves the order of all unsigned numbers. Stamps need it, because a peer may send any value.
     var storedInOrder: DatabaseValue { (self ^ 1 << 63).stored }
 
     package init(stored: Int64) { self.init(bitPattern: stored) }
@@ -169,7 +170,7 @@ extension UInt64 {
 }
 
 extension FixedWidthInteger {
-    /// For numbers that the broker assigns: they never come near the limit.
+    /// The encoding for numbers that the broker assigns, which never come near `Int64.max`.
     package var stored: DatabaseValue { .integer(Int64(truncatingIfNeeded: self)) }
 }
 

@@ -32,7 +32,7 @@ public final class SQLiteStorage: Storage {
 
     /// The corruption found when the database was opened, if any.
     public let damage: Damage?
-    /// The name of a log file without which the database was copied from a running node.
+    /// The name of the missing log file, if the database was copied from a running node without it.
     package let missingLog: String?
     /// The change log lacked its end, as after a power failure.
     package let hadIncompleteLog: Bool
@@ -43,20 +43,20 @@ public final class SQLiteStorage: Storage {
     private let backgroundCheck: BackgroundCheck
     private let scrubbing = Mutex<Task<Void, any Error>?>(nil)
     private let tracker = Mutex(HealthTracker())
-    /// Locked only while the connection is held.
+    /// The change log. Its mutex is locked only while the connection's lock is held.
     private let changeLog: Mutex<ChangeLog>
     private let directory: String
     private let lock: DirectoryLock
     private let state: Mutex<State>
     private let reserve: DiskReserve
-    /// Set for a broker's own database. Replicas have no reserve.
+    /// Whether the disk reserve is in use, as for a broker's own database. Replicas have no reserve.
     private let usesReserve: Atomic<Bool> = Atomic(false)
-    /// Set for a promoted replica.
+    /// Shrinks the database of a promoted replica; nil for other databases.
     private let vacuum: Mutex<IncrementalVacuum?> = Mutex(nil)
 
     private struct State {
         var access: DatabaseAccess
-        /// The last measurement, until the database changes.
+        /// The last measurement of the disk space; nil once the database has changed.
         var space: DiskSpace?
     }
 
@@ -127,7 +127,7 @@ public final class SQLiteStorage: Storage {
         let state = try DirectoryLock.check(directory)
         let path = directory + "/" + Self.fileName
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
-        // If it is not a database, a start will treat it as corrupt and rename it.
+        // A file without a valid header passes, because a start treats it as corrupt and renames it.
         if let header = SQLiteHeader(ofFile: path) { try SQLiteSchema.validate(header, path: path) }
         return state
     }
@@ -180,7 +180,7 @@ public final class SQLiteStorage: Storage {
         self.shrink(after: changes, database, log: wal)
     }
 
-    /// The changes are safe in the write-ahead log, so a failure only affects the health.
+    /// Checkpoints the write-ahead log. The changes are safe in that log, so a failure only affects `health`.
     private func checkpoint(_ wal: DatabaseLog, _ database: Database) {
         do {
             try wal.checkpoint(database)
@@ -190,7 +190,8 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    /// Applies the change log early. A failure loses nothing, and the next write repeats and reports it.
+    /// Applies the change log early. A failure loses nothing, because the next write retries the commit and reports
+    /// errors.
     private func applyEarly(_ changeLog: inout ChangeLog, _ database: Database) {
         guard changeLog.policy.capacity > 0, let wal = self.access.log else { return }
         try? self.commit([], isDurable: false, &changeLog, database, wal: wal)
@@ -204,7 +205,7 @@ public final class SQLiteStorage: Storage {
 
     /// Runs `body` on the connection's thread.
     ///
-    /// - Parameter bytes: about how much it writes.
+    /// - Parameter bytes: the approximate number of bytes that `body` writes.
     func withChangeLog<Value: Sendable>(
         bytes: Int = 0,
         _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
@@ -242,7 +243,7 @@ public final class SQLiteStorage: Storage {
         self.tracker.withLock { $0.corruption = error.message }
     }
 
-    /// Checks the whole database without delaying reads and writes. A finding shows in `health`.
+    /// Checks the whole database without delaying reads and writes. Any corruption is reported through `health`.
     package func checkInBackground(afterSeconds delay: Int = 0) {
         self.backgroundCheck.start(afterSeconds: delay) { [weak self] in self?.requestRepair(after: $0) }
     }
@@ -266,8 +267,8 @@ public final class SQLiteStorage: Storage {
     ///
     /// - Parameter onDecay: called for a corrupt log, whose changes have been written again from memory.
     func scrub(onDecay: @Sendable (Damage) -> Void) async throws {
-        // Only a restart reads the logs, so they are applied while memory still has their contents. If that fails, the next
-        // write repeats and reports it.
+        // Only a restart reads the logs, so they are applied while memory still has their contents. If that fails, the
+        // next write retries and reports the error.
         let decayed: [String]? = try? await self.withChangeLog { changeLog, database in
             guard let wal: DatabaseLog = self.access.log else { return [] }
             if changeLog.policy.offset > 0 { try self.commit([], isDurable: true, &changeLog, database, wal: wal) }
@@ -355,7 +356,7 @@ public final class SQLiteStorage: Storage {
             self.state.withLock { $0 = State(access: new) }
             return new
         } catch {
-            // It must still be possible to read.
+            // Reads must keep working, so the database is reopened read-only.
             if let old = DatabaseAccess.openToRead(path) { self.state.withLock { $0 = State(access: old) } }
             throw error
         }

@@ -27,7 +27,7 @@ struct TableLayout: Sendable {
 
     let name: String
     let keys: [String]
-    /// Without the checksum, which follows them.
+    /// The number of columns, excluding the checksum column that follows them.
     let columnCount: CInt
     let columns: String
 

@@ -16,7 +16,7 @@ enum WriteObstacle: Error, Equatable {
     /// The space that SQLite needs next to a database before it can store anything.
     private static let bytes = 128 * 1024
 
-    /// Nil if the error has another reason.
+    /// Returns nil unless the `errno` value indicates a full or read-only file system.
     init?(_ number: CInt) {
         switch number {
         case ENOSPC, EDQUOT: self = .full
@@ -32,7 +32,7 @@ enum WriteObstacle: Error, Equatable {
         }
     }
 
-    /// What to do about it before starting a node.
+    /// How the operator can remove the obstacle before starting a node.
     var remedy: String {
         switch self {
         case .full: "free up disk space"

@@ -30,7 +30,7 @@ final class Database {
     private var statements: [String: Statement] = [:]
     /// Keyed by the address of the SQL literal, which avoids hashing the text for each row.
     private var literalStatements: [UnsafePointer<UInt8>: Statement] = [:]
-    /// A list, because hashing a key for each row would cost more than the search.
+    /// The prepared INSERT statement of each table. Searching this list costs less than hashing a key for each row.
     private var insertions: [(table: StorageTable, statement: Statement, hasChecksum: Bool)] = []
     private var syncsCommits: Bool?
     private var knownChecksums: Bool?
@@ -63,8 +63,8 @@ final class Database {
         }
     }
 
-    /// False for the formats of earlier releases, which are still read, and written by a backup. The result is cached, so
-    /// a migration must come first.
+    /// Whether rows have checksums. They do not in the formats of earlier releases, which can still be read, and which
+    /// a backup may write to. The result is cached, so any migration must run first.
     var hasChecksums: Bool {
         get throws {
             if let known: Bool = self.knownChecksums { return known }
@@ -129,7 +129,7 @@ final class Database {
     /// The first column of a query's only row.
     func text(_ sql: String) throws -> String? { try self.value(sql) { $0.text(0) } }
 
-    /// Not cached: some pragmas take effect when they are prepared.
+    /// Runs a query without caching its statement, because some pragmas take effect when they are prepared.
     private func value<Value>(_ sql: String, _ read: (Row) -> Value?) throws -> Value? {
         var value: Value?
         try Statement(sql, of: self).run([]) { value = value ?? read($0) }
@@ -178,7 +178,7 @@ final class Database {
         guard let backup = sqlite3_backup_init(try target.connection, "main", try self.connection, "main") else {
             throw DatabaseError(sqlite3_extended_errcode(target.handle), of: target.handle)
         }
-        // Its result only repeats the error of a step, so it is ignored.
+        // The result of this call only repeats the error of a step, so it is ignored.
         defer { sqlite3_backup_finish(backup) }
         var code = SQLITE_OK
         while code != SQLITE_DONE {

@@ -41,8 +41,8 @@ struct DatabaseError: Error, CustomStringConvertible {
 
     /// Whether the disk may have failed to return a block.
     var isUnreadable: Bool {
-        // SQLITE_IOERR_READ, SQLITE_IOERR_DATA and SQLITE_IOERR_CORRUPTFS, macros that Swift does not import.
-        // Opening a database reports only the primary code.
+        // The numbers stand for SQLITE_IOERR_READ, SQLITE_IOERR_DATA and SQLITE_IOERR_CORRUPTFS, macros that Swift does
+        // not import. 0 is included because opening a database reports only the primary code.
         self.code & 0xff == SQLITE_IOERR && [0, 1, 32, 33].contains(self.code >> 8)
     }
 

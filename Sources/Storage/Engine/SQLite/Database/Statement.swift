@@ -83,7 +83,7 @@ struct Row {
 
     func bytes(_ column: CInt) -> [UInt8]? { self.buffer(column).map { [UInt8]($0) } }
 
-    /// SQLite's own memory, so it must be copied before the next row is read.
+    /// A column's bytes in SQLite's own memory. They must be copied before the next row is read.
     private func buffer(_ column: CInt) -> UnsafeRawBufferPointer? {
         let type = sqlite3_column_type(self.statement, column)
         guard type == SQLITE_BLOB || type == SQLITE_TEXT else { return nil }
