@@ -30,7 +30,7 @@ extension Connection {
     /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
     @inline(__always)
     func admits(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
-        // The client sends it again on its next connection.
+        // The message stays unacknowledged, so the client sends it again on its next connection.
         if self.core.isFinishing { return false }
         if self.delayed == nil, !packet.isRepeated, !self.awaitsReplica(packet),
             self.delivery.refusal(of: message) == nil
@@ -173,7 +173,7 @@ extension Connection {
     }
 
     private func closeForRetransmission() {
-        // Otherwise the messages that were accepted meanwhile would be duplicated.
+        // Acknowledge the messages that have been accepted meanwhile, or the client would send duplicates of them.
         for entry in self.acknowledgements.all where entry.outcome ?? .stored == .stored {
             for packetID in entry.packetIDs { self.acknowledge(entry.kind, packetID, entry.reason) }
         }

@@ -20,7 +20,7 @@ final class UnroutedMessage {
     var hasRecord: Bool { self.record.readableBytes > 0 }
     var byteCount: Int { self.record.capacity }
 
-    /// Returns nil if the message was not kept. It is valid only within `body`.
+    /// Returns nil if the message was not kept. The view is valid only within `body`.
     func withMessage<Result>(_ body: (MessageView) -> Result) -> Result? {
         self.record.withUnsafeReadableBytes { MessageRecord.read($0).map(body) }
     }
@@ -32,7 +32,7 @@ final class UnroutedMessage {
 final class DelayedMessages {
     private static let bytesMax: Int = 1 << 20
 
-    /// When the wait began, or last ended for a message.
+    /// When the delay began, or when a delayed message last made progress.
     var lastProgress: NIODeadline
     var timer = BackoffTimer()
     /// The open receipts of the acknowledgements that a retry has taken out of their queue.

@@ -8,7 +8,7 @@ extension Delivery {
     enum Refusal {
         /// The disk is full or failing.
         case storage
-        /// No replica is in sync, and the operator has chosen to reject messages then.
+        /// No replica is in sync, and the operator has chosen to reject messages in that case.
         case noReplica
         /// The publisher has just resumed its session, and the replica could not yet recognize a retransmission.
         case unreplicatedSession
@@ -30,7 +30,7 @@ extension Delivery {
         return .queueFull
     }
 
-    /// Why everything that is written now fails to be stored; nil if it does not.
+    /// The reason why writes currently fail; nil if they succeed.
     var writeRefusal: Refusal? {
         if self.shared.storageFault.lacksReplica.load(ordering: .relaxed) { return .noReplica }
         return self.shared.storage?.hasFailedWrite == true ? .storage : nil

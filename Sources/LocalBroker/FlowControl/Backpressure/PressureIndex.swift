@@ -28,7 +28,7 @@ struct PressureIndex: Sendable {
         }
     }
 
-    /// - Parameter topic: read in place, as on the whole path of a PUBLISH.
+    /// - Parameter topic: read in place, without a copy.
     func has(_ condition: PressuredFilter.Condition, topic: UnsafeRawBufferPointer) -> Bool {
         var pending: [(node: Int, start: Int)] = [(0, 0)]
         while let (node, start) = pending.popLast() {

@@ -41,7 +41,7 @@ final class PressureMonitor {
             || hasPeers && session.state.expirySeconds > 0 && self.isSlow(session)
     }
 
-    /// The message has found the session slow or full.
+    /// Starts tracking a session that was slow or full when `message` arrived for it.
     @inline(never)
     func watch(_ session: Session, receiving message: MessageView) {
         guard self.shard.rejectsWhenFull(session) || self.isSlow(session) else { return }
@@ -55,7 +55,8 @@ final class PressureMonitor {
         self.scheduleReview(in: .zero)
     }
 
-    /// With one shard and no peers, `Delivery` reaches every publisher directly.
+    /// Whether the session must be listed as slow. With one shard and no peers that is never necessary, because
+    /// `Delivery` reaches every publisher directly.
     private func isSlow(_ session: Session) -> Bool {
         session.connection?.progress.pacing.isSlowing == true
             && (self.shard.shared.shardCount > 1 || self.shard.shared.peerCount.load(ordering: .relaxed) > 0)
@@ -63,7 +64,8 @@ final class PressureMonitor {
 
     private func condition(of session: Session) -> PressuredFilter.Condition? {
         if self.shard.rejectsWhenFull(session), !self.shard.hasRoom(for: 0, in: session) {
-            // No new message reaches a queue whose publishers are refused, so nothing else would discard these.
+            // No new message reaches a queue whose publishers are refused, so nothing else would discard its expired
+            // messages.
             _ = self.shard.discardExpired(for: 0, in: session)
             if !self.shard.hasRoom(for: 0, in: session) { return .full }
         }

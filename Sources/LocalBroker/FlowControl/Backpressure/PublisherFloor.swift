@@ -9,9 +9,9 @@ struct PublisherFloor {
     private static let nanosecondsPerByte: Int64 = 138
     private static let burst: TimeAmount = .milliseconds(100)
 
-    /// What was published since the last call of `delay`.
+    /// The weighted bytes that were published since the last call of `delay`.
     private var bytes: Int64 = 0
-    /// When a publisher at the minimum rate would have published everything before that.
+    /// When a publisher at the minimum rate would have finished the messages that `delay` has accounted for.
     private var due: NIODeadline = .distantPast
 
     @inline(__always)

@@ -2,22 +2,24 @@ import NIOCore
 
 /// Decides whether publishers wait for a connected client whose queue is near its limit.
 ///
-/// They wait for a client that reads about as fast as `PublisherFloor` allows them to publish, and through its pauses.
-/// Waiting for a slower one would delay other subscribers without saving its messages.
+/// Publishers wait for a client that reads at least about as fast as `PublisherFloor` lets them publish, even while
+/// that client pauses briefly. Waiting for a slower client would delay other subscribers without saving its messages.
 struct QueuePacing {
     typealias Amount = (bytes: Int, count: Int)
 
     private static let interval: TimeAmount = .milliseconds(500)
-    /// A steady client reads one of these in each interval, or 1/64 of a smaller limit.
+    /// A steady client reads at least this many bytes or messages in each interval, or 1/64 of its limit if that is
+    /// less.
     private static let steadyAmount: Amount = (bytes: 512 << 10, count: 50)
     private static let pauseMax: TimeAmount = .seconds(5)
     /// Only bulk publishers queue this much within `bulkPauseMax`, so they also wait for a client whose pace is unknown.
     private static let bulkAmount: Amount = (bytes: 8 << 20, count: 10_000)
     private static let bulkPauseMax: TimeAmount = .seconds(2)
 
-    /// The result of the last event.
+    /// Whether publishers should wait, as of the last update.
     private(set) var isSlowing: Bool = false
-    /// A backlog from before the connection causes no backpressure while it is shrinking. 0 once the queue was short.
+    /// The queue length above which backpressure applies, so that a shrinking backlog from before the connection causes
+    /// none. It is 0 once the queue has been short.
     private var ceiling: Int = .max
     private var wasShort: Bool = true
     private var waitsUntil: NIODeadline = .distantPast

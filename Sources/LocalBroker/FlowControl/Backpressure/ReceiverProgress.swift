@@ -4,7 +4,7 @@ import NIOCore
 struct ReceiverProgress {
     private var byteCongestion = Congestion()
     private(set) var bytes: UInt64 = 0
-    /// When its socket last accepted bytes.
+    /// When the client's socket last accepted bytes.
     private(set) var lastTaken: NIODeadline
     private(set) var messages: UInt64 = 0
     var pacing = QueuePacing()

@@ -57,11 +57,11 @@ enum StallReason {
 
 /// Chooses the length of a publisher's stalls.
 struct StallBackoff {
-    /// The length of the first stall. Each consecutive one is twice as long, up to 80 ms, because each of many
-    /// publishers adds a message whenever it is read.
+    /// The length of the first stall. Each consecutive stall is twice as long, up to 80 ms, because with many
+    /// publishers the backlog would otherwise keep growing: each adds a message whenever it is read.
     static let stallTime: TimeAmount = .milliseconds(5)
     private static let doublingsMax: Int = 4
-    /// Not zero: a loop reads its sockets only when no task is ready.
+    /// The length of a `turn` stall. It is not zero, because a loop reads its sockets only when no task is ready.
     private static let turnTime: TimeAmount = .microseconds(50)
     /// Replaces `turnTime` while the fan-out queue is full.
     private static let queueTime: TimeAmount = .milliseconds(1)

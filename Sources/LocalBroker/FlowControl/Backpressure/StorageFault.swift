@@ -3,7 +3,7 @@ import Synchronization
 
 /// The faults that keep this node from storing messages. Shared by all shards.
 final class StorageFault: Sendable {
-    /// No replica is in sync, and the operator has chosen to reject messages then.
+    /// No replica is in sync, and the operator has chosen to reject messages in that case.
     let lacksReplica = Atomic<Bool>(false)
     private let start = Mutex<NIODeadline?>(nil)
 

@@ -64,9 +64,9 @@ enum AcceptShortage: Equatable {
     case filesOfSystem
     case memory
 
-    /// Shortages within this time count as one.
+    /// Shortages that follow each other within this time are logged only once.
     private static let distance = TimeAmount.seconds(60)
-    /// Common to all listeners, as they share the shortage.
+    /// The time of the last shortage. It is common to all listeners, because a shortage affects them all.
     private static let last = Mutex<NIODeadline?>(nil)
 
     /// Nil if the error concerns only one connection, or the listener itself.

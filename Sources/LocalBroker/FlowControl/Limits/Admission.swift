@@ -20,7 +20,8 @@ package final class Admission: Sendable {
         self.apply(configuration)
     }
 
-    /// Open connections stay open. Those from before an address limit was enabled do not count towards it.
+    /// Applies new limits without closing connections. Connections that were opened before an address limit was enabled
+    /// do not count towards it.
     func apply(_ configuration: BrokerConfiguration) {
         let possible: Int = max((FileDescriptors.limit ?? .max) - 2 * self.refusalLimit, 1)
         self.connectionLimit.store(configuration.maximumConnections ?? possible, ordering: .relaxed)
@@ -52,7 +53,7 @@ package final class Admission: Sendable {
         listener.openConnections.subtract(1, ordering: .relaxed)
     }
 
-    /// Counts a client of this address. False if there are too many, and then it is not counted.
+    /// Counts a client from this address. Returns false, without counting it, if the address has reached its limit.
     func enter(from origin: AddressOrigin) -> Bool {
         let max: Int = self.perOriginMax.load(ordering: .relaxed)
         return self.origins.withLock { origins in

@@ -19,7 +19,7 @@ extension Broker {
         self.shared.volume.flatMap { $0.isLow ? $0.free : nil }
     }
 
-    /// The folders with data that was set aside, as of the start.
+    /// The folders with data that was set aside, as found at startup.
     package var retiredFolders: [String] { self.storage?.host.retiredFolders ?? [] }
 
     /// The event loops that serve clients.

@@ -12,7 +12,7 @@ final class ConnectPacer: ChannelDuplexHandler {
     private var bucket: TokenBucket?
     private var isHolding = false
 
-    /// - Parameter shard: the one whose loop the listener is on.
+    /// - Parameter shard: the shard on whose event loop the listener runs.
     /// - Parameter rate: returns the limit in force; nil for none.
     init(shard: Shard, rate: @escaping () -> BrokerConfiguration.Rate?) {
         self.shard = shard

@@ -12,7 +12,7 @@ import Synchronization
 /// Topics are checked where they enter the cluster. Messages from peers and from storage have been acknowledged, so they
 /// are never refused.
 final class DisallowedTopics: Sendable {
-    /// Completes a sentence about the topic.
+    /// The predicate of a refusal message, to follow a subject such as "the topic".
     static let refusalText: String = "has a control character or a noncharacter (setting: --strict-topics)"
 
     let isStrict: Atomic<Bool>
@@ -24,7 +24,7 @@ final class DisallowedTopics: Sendable {
         self.logger = logger
     }
 
-    /// Decides about a message whose topic has such a character, and logs it within the rate limit.
+    /// Returns whether to accept a message whose topic has a disallowed character. Logs the topic, within a rate limit.
     func admits(_ message: MessageView, from publisher: @autoclosure () -> Logger.Metadata) -> Bool {
         if self.isSilentDeletion(message) { return true }
         let isStrict = self.isStrict.load(ordering: .relaxed)
@@ -42,7 +42,8 @@ final class DisallowedTopics: Sendable {
 
     /// Whether a message deletes a retained message that strict topics would refuse.
     ///
-    /// Such a deletion is allowed, but no subscriber gets it: in a persistent session's queue, it would do the same harm.
+    /// Such a deletion is allowed, but is delivered to no subscriber, because in a persistent session's queue it too
+    /// would disconnect the client at every reconnect.
     @inline(__always)
     func isSilentDeletion(_ message: MessageView) -> Bool {
         message.payload.isEmpty && message.retain && self.isStrict.load(ordering: .relaxed)

@@ -61,7 +61,8 @@ struct ExpiredMessages {
     private func beginSearch() {
         self.session.nextExpirySearch = .distantFuture
         self.session.expectsExpired = self.session.state.queue.earliestExpiry != .max
-        // The search finds the earliest expiry anew. If it is interrupted, the flag remains and causes another one.
+        // The search recomputes the earliest expiry. If it is interrupted, the flag stays set and causes another
+        // search.
         self.session.state.queue.hasUnknownExpiry = true
         self.session.state.queue.earliestExpiry = .max
         let part = QueueScanStep(self.scan(from: nil), of: self.session, on: self.shard) { _ in }.purgeMemoryOnly()

@@ -2,10 +2,9 @@ import NIOCore
 
 /// Detects clients that reconnect too often, and refuses them temporarily.
 ///
-/// A value without a clock. Its table is bounded: if it is full, further clients are not watched until others are
-/// forgotten.
+/// The type reads no clock itself. Its table is bounded: while it is full, further clients are not tracked.
 struct FlapDetector: Sendable {
-    /// Clients watched at a time.
+    /// The maximum number of clients that are tracked at a time.
     static let countMax = 10_000
 
     /// A client, identified by both client ID and user name. With the client ID alone, anyone could get another user's
@@ -30,7 +29,7 @@ struct FlapDetector: Sendable {
         self.limit = limit
     }
 
-    /// Clients watched.
+    /// The number of tracked clients.
     var count: Int { self.entries.count }
 
     /// Notes that a client connects. False if it must be refused.

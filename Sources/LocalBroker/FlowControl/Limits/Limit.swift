@@ -21,7 +21,7 @@ enum Limit: Int, CaseIterable {
     case messageRate
     case failoverReplay
 
-    /// The last level of its topic below `$SYS/broker/limits`.
+    /// The last level of the limit's topic below `$SYS/broker/limits`.
     var topic: String {
         switch self {
         case .accept: "accept"
@@ -80,7 +80,7 @@ enum Limit: Int, CaseIterable {
         }
     }
 
-    /// The reason code for a client that is refused because of it.
+    /// The reason code for a client that is refused because of this limit.
     var reason: ReasonCode {
         switch self {
         case .addressConnections, .subscriptions, .retained, .queue: .quotaExceeded

@@ -1,6 +1,6 @@
 /// The shares of the memory high-water mark that stored data may use, so that it never causes clients to be refused.
 struct MemoryBudget: Sendable {
-    /// What a retained message takes besides its topic and record.
+    /// The memory that a retained message uses in addition to its topic and record.
     private static let retainedOverheadBytes: Int = 150
 
     /// 0 if there is no mark.
@@ -11,7 +11,7 @@ struct MemoryBudget: Sendable {
         self.markBytes == 0 ? .max : self.markBytes / 8 / max(1, sessions)
     }
 
-    /// Lowers the limits that have their default values.
+    /// Lowers the retained limits to fit the mark, but only those that still have their default values.
     func retainedLimits(count: Int, bytes: Int) -> RetainedLimits {
         let standard = RetainedLimits()
         var limits = RetainedLimits(countMax: count, bytesMax: bytes)

@@ -11,7 +11,7 @@ import NIOCore
 /// - Below 3/4, the level falls slowly. Memory therefore settles in between instead of oscillating.
 /// - Above 15/16, new clients are refused until memory is below 7/8.
 ///
-/// A value without IO or clock.
+/// The type does no I/O and reads no clock.
 struct MemoryGovernor: Sendable {
     /// At the highest level, a limit of 64 MiB is reduced to 64 KiB.
     static let levelMax = 40
@@ -85,7 +85,7 @@ struct MemoryGovernor: Sendable {
         )
     }
 
-    /// If much is free, the level falls faster.
+    /// Lowers the level once memory is below 3/4 of the mark, and twice as fast below half of it.
     private mutating func fall(_ residentBytes: Int, _ now: NIODeadline) {
         guard self.level > 0, residentBytes < self.markBytes / 4 * 3, now >= self.fallDue ?? now else { return }
         self.level = max(self.level - (residentBytes < self.markBytes / 2 ? 2 : 1), 0)

@@ -82,7 +82,8 @@ extension BrokerConfiguration.MemoryMark {
 }
 
 extension Broker {
-    /// Whether the process needs so much memory that clients will soon notice it. False if there is no limit.
+    /// Whether resident memory exceeds 3/4 of the high-water mark, so that clients may soon be affected. False if there
+    /// is no mark.
     package var isMemoryShort: Bool {
         let mark = self.shared.memoryMarkBytes.load(ordering: .relaxed)
         guard mark > 0, let resident = ProcessMemory.residentBytes() else { return false }

@@ -10,7 +10,7 @@ enum PacketShedding {
     ///
     /// - Parameters:
     ///   - head: how many bytes at the beginning belong to a packet that was sent in part. They stay.
-    ///   - buffer: whole packets after that, all encoded by this broker.
+    ///   - buffer: after the first `head` bytes, it must contain whole packets that this broker has encoded.
     /// - Returns: how many messages were removed.
     static func shed(
         _ buffer: inout ByteBuffer,
@@ -19,7 +19,7 @@ enum PacketShedding {
         keepBytes: Int
     ) -> Int {
         var count = 0
-        // What stays of the searched part, and where that part ends.
+        // `kept` collects the searched bytes that must stay, and `end` is the end of the searched part.
         var kept = ByteBuffer()
         var end = head
         buffer.withUnsafeReadableBytes { bytes in
@@ -61,7 +61,8 @@ enum PacketShedding {
         return max(at, offset)
     }
 
-    /// Where the last packet begins; 0 if the buffer holds only the rest of a packet. A packet begins at `offset`.
+    /// Where the last packet begins; 0 if the buffer holds only the rest of a packet. `offset` must be a packet's
+    /// start.
     static func lastPacketStart(in buffer: ByteBuffer, from offset: Int) -> Int {
         let span = buffer.readableBytesSpan
         var (start, end) = (0, offset)

@@ -5,14 +5,14 @@ import NIOCore
 /// A queue may grow while it is smaller than the space that is still free, less a reserve. Each queue that fills up thus
 /// leaves room for the others and for its own migration, and nothing has to be evicted.
 ///
-/// A value without I/O or clock. All sizes are in bytes.
+/// The type does no I/O and reads no clock. All sizes are in bytes.
 struct QueueSpace: Sendable {
     struct Limits: Hashable, Sendable {
         var offline: Int
         var connected: Int
     }
 
-    /// What a queued message takes on disk besides its record.
+    /// The disk space that a queued message uses in addition to its record.
     static let rowBytes: Int = 64
 
     /// The lowest and highest value of this period and the previous one.
@@ -42,8 +42,8 @@ struct QueueSpace: Sendable {
     /// fills the disk temporarily, publishers should wait rather than have their messages acknowledged and dropped.
     var capacity: Int { self.capacities.highest }
 
-    /// Replicas count, because a failover moves their queues into the database. They count only after a delay, because
-    /// a queue that has just migrated is in both.
+    /// The space in use. Replicas count, because a failover moves their queues into the database. They count only after
+    /// a delay, because a queue that has just migrated is in both the database and a replica.
     private var used: Int { max(self.database.used, self.totalUse.lowest) }
 
     /// - Parameter hasObsoleteQueues: `used` includes queues that have migrated or ended, and are being deleted.

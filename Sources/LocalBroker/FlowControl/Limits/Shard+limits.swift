@@ -19,7 +19,7 @@ extension Shard {
 
     // MARK: Sessions
 
-    /// Whether an authenticated client may have a session now. If not, it has been refused.
+    /// Whether an authenticated client may have a session now. If not, this call has already refused the client.
     func allowsConnect(of connection: Connection, _ request: SessionRequest) -> Bool {
         if connection.isBridgeLink { return true }
         guard !request.clientID.isReserved else {

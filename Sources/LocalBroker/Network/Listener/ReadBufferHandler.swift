@@ -3,8 +3,8 @@ import NIOCore
 /// Recycles the shard's read buffer on connections with TLS or WebSocket, where `Connection` never sees that buffer. Also
 /// counts the bytes toward the keep alive.
 ///
-/// Both have finished with the bytes when the call returns: BoringSSL keeps an incomplete record in its own memory, and
-/// WebSocket payloads are unmasked into another buffer.
+/// The TLS and WebSocket handlers have finished with the bytes when `fireChannelRead` returns: BoringSSL keeps an
+/// incomplete record in its own memory, and WebSocket payloads are unmasked into another buffer.
 final class ReadBufferHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer

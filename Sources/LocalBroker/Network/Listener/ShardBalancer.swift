@@ -3,8 +3,9 @@ import Synchronization
 
 /// Decides when the link shard loses its turn to receive a connection.
 ///
-/// In a cluster, that shard also has the links' sockets and encryption, sequencing and session migration. It therefore gets
-/// a third as many clients as each other shard. With few shards, that would overload the others instead.
+/// In a cluster, the link shard also handles the links' sockets and encryption, sequencing and session migration. It
+/// therefore gets a third as many clients as each other shard. With fewer than `shardsMin` shards, this is disabled,
+/// because it would overload the other shards.
 struct ShardBalance {
     static let shardsMin: Int = 4
     private static let roundsPerTurn: Int = 3

@@ -121,7 +121,8 @@ public struct ACLFile: Sendable {
         try self.store(pending, in: section)
     }
 
-    /// - Parameter pending: the current section's rules. They are stored together, so that its name is hashed only once.
+    /// - Parameter pending: the current section's rules. They are stored together, so that the section's name is hashed
+    ///   only once.
     private mutating func read(
         _ line: ArraySlice<UInt8>,
         _ section: inout Section,

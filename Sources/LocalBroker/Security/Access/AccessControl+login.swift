@@ -13,7 +13,7 @@ extension AccessControl {
             || self.keepsClientInfo.load(ordering: .relaxed)
     }
 
-    /// Authenticates a client if that needs no waiting; nil if `loginResult` must be called.
+    /// Authenticates a client if that is possible without waiting. If this returns nil, call `loginResult`.
     func immediateResult(
         _ request: AuthenticationRequest,
         policy: BrokerConfiguration.AnonymousPolicy?,
@@ -107,7 +107,7 @@ extension AccessControl {
         return service
     }
 
-    /// The decision of the embedder's authenticator; nil if there is none or it leaves the decision to others.
+    /// The decision of the application's authenticator; nil if there is none or it returns `pass`.
     func authenticatorResult(_ request: AuthenticationRequest) async -> LoginResult? {
         guard let authenticator = self.configuration.authenticator else { return nil }
         let decision = await PasswordHashPool.$origin.withValue(request.origin) {
@@ -143,7 +143,7 @@ extension AccessControl {
         return .accepted(client, .none)
     }
 
-    /// A reason that CONNACK may carry.
+    /// Returns `reason` if it is an error code that CONNACK may carry, and `notAuthorized` otherwise.
     static func connAckReason(_ reason: ReasonCode) -> ReasonCode {
         reason.isError && reason.isAllowed(in: .connAck, from: .server) ? reason : .notAuthorized
     }

@@ -86,7 +86,8 @@ extension AccessControl {
 
     // MARK: SCRAM
 
-    /// Disabled and deleted users get 0x86, and other failures must look the same.
+    /// The reason code for a failed SCRAM exchange. With a directory, disabled and deleted users get 0x86, so other
+    /// failures must get it too, to be indistinguishable.
     var scramFailure: ReasonCode { self.configuration.usesDirectory ? .badUserNameOrPassword : .notAuthorized }
 
     /// A user's verifier, or a decoy that no password matches.

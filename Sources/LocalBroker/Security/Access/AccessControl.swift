@@ -25,9 +25,10 @@ final class AccessControl: Sendable {
     let verifiedPasswords = VerifiedPasswords()
     let refusedPasswords = RefusedPasswords()
     private let logger: Logger
-    /// Whether any listener requires certificates or has a password file. Then the others are not open by default.
+    /// Whether any listener requires certificates or has a password file. If so, the other listeners refuse anonymous
+    /// clients by default.
     let authenticatesSomeClients: Bool
-    /// Checks passwords, on threads of its own.
+    /// The dedicated threads on which passwords are checked.
     let pool: NIOThreadPool?
     let scheduler: FairScheduler
     let logins: DecisionPool
@@ -129,13 +130,13 @@ final class AccessControl: Sendable {
         self.tokens?.watch(reloader, onChange: onChange)
     }
 
-    /// Ends the threads. Called before the loops end.
+    /// Stops the background work and the password threads. Must be called before the event loops shut down.
     func stop() async {
         self.tokens?.stop()
         self.logins.close()
         self.serviceLogins.close()
         self.checks.close()
-        // This fails only for a shared pool.
+        // Shutting down fails only for a shared thread pool, and this pool is private.
         try? await self.pool?.shutdownGracefully()
     }
 
@@ -176,7 +177,7 @@ final class AccessControl: Sendable {
             file = self.state.withLock { $0.rules[path] } ?? ACLFile()
         }
         let account: DirectoryAccount? = self.directory.account(named: userName)
-        // A missing role might deny what the file or the grant allows.
+        // Deny everything, because a missing role might deny what the file or the grant allows.
         if let account, account.isDeleted || self.directory.lacksRole(of: account) { return TopicRules() }
         let permissions: DirectoryPermissions? = self.directory.permissions(
             of: account,
@@ -199,7 +200,7 @@ final class AccessControl: Sendable {
         switch identity.credential {
         case .none: return true
         case .password(let matched):
-            // The source does not matter, so importing a password file disconnects nobody.
+            // Only the hashes are compared, not their source, so importing a password file disconnects nobody.
             let required: [PasswordHash] = self.requiredHashes(of: userName ?? "", in: passwords) ?? []
             return !required.isEmpty && required.allSatisfy { matched.contains($0) }
         case .token(let keyID): return self.tokens?.hasKey(keyID) ?? false

@@ -16,7 +16,7 @@ package protocol AuthenticationService: Sendable {
 package enum ServiceLogin: Sendable {
     /// `topics` is asked about the client's messages, will and subscriptions, in addition to the local rules.
     case accepted(AcceptedClient, topics: (any TopicService)?)
-    /// The text is logged.
+    /// The service has refused the client, for a reason that is logged.
     case denied(String)
     /// The service made no decision. The text is logged.
     case unavailable(String)

@@ -3,27 +3,27 @@ import Synchronization
 
 /// Runs slow access decisions outside the event loops, with a concurrency limit and a timeout for each.
 ///
-/// A decision occupies a *place* until it ends. If all places are taken and a client connects from another address, the
-/// address with the most places loses its latest one. So no address can starve the others, but many clients behind one
-/// address may use all places while nobody else needs them. A decision that loses its place, or finds none, immediately
-/// gets the `busy` outcome.
+/// A decision occupies a *slot* until it ends. If all slots are taken and a client connects from another address, the
+/// address with the most slots loses its newest one. No address can therefore starve the others, but many clients
+/// behind one address may use all slots while nobody else needs them. A decision that is evicted, or finds no slot,
+/// immediately gets the `busy` outcome.
 final class DecisionPool: Sendable {
     private struct Slot {
         var origin: AddressOrigin?
         var task: Task<Void, Never>
-        /// Notifies the waiting caller that the decision has lost its place.
+        /// Notifies the waiting caller that the decision has been evicted.
         var onGivenUp: @Sendable () -> Void
     }
 
     private struct State {
         var lastNumber: UInt64 = 0
-        /// By number. Later ones have higher numbers.
+        /// The occupied slots by number. Newer slots have higher numbers.
         var slots: [UInt64: Slot] = [:]
         var counts: [AddressOrigin?: Int] = [:]
-        /// Places that were given up although their work has not ended yet.
+        /// The numbers of evicted slots whose work has not ended yet.
         var givenUp: Set<UInt64> = []
 
-        /// The place to give up for a new decision; nil unless some address has at least two more places than `origin`.
+        /// The slot to evict for a new decision; nil unless some address has at least two more slots than `origin`.
         func slotToEvict(for origin: AddressOrigin?) -> UInt64? {
             guard let (most, count) = self.counts.max(by: { $0.value < $1.value }),
                 count > self.counts[origin, default: 0] + 1
@@ -43,10 +43,10 @@ final class DecisionPool: Sendable {
     private let pendingMax: Int
     private let timeout: TimeAmount
     let timer: DecisionTimer
-    /// Held while an outcome is posted, as the loop must not be shut down meanwhile.
+    /// Whether outcomes may be posted. It is locked during each post, so that the loop cannot be shut down meanwhile.
     private let isOpen = Mutex(true)
     private let hasClosed = Atomic(false)
-    /// Hooks have their own places. A hook call that finds none waits instead of being refused.
+    /// Hooks have their own concurrency limit. A hook call that exceeds it waits instead of being refused.
     let hooks: HookTaskLimit
 
     init(pendingMax: Int, timeout: TimeAmount, timer: DecisionTimer = DecisionTimer()) {
@@ -60,9 +60,9 @@ final class DecisionPool: Sendable {
     ///
     /// - Parameters:
     ///   - origin: the client's address.
-    ///   - isLimited: false for work that limits its own concurrency. It always gets a place.
+    ///   - isLimited: false for work that limits its own concurrency. Such work always gets a slot.
     ///   - late: the outcome if `work` takes too long.
-    ///   - busy: the outcome if there is no place.
+    ///   - busy: the outcome if there is no slot.
     ///   - then: never called before this call has returned.
     /// - Returns: the task, to be cancelled when nobody needs the outcome any more; nil if there is none.
     func decide<Value: Sendable>(
@@ -104,7 +104,7 @@ final class DecisionPool: Sendable {
         return task
     }
 
-    /// Begins the work if there is a place for it.
+    /// Begins the work if a slot is free or can be evicted.
     private func acquireSlot(
         _ origin: AddressOrigin?,
         isLimited: Bool,
@@ -114,7 +114,7 @@ final class DecisionPool: Sendable {
         let (task, givenUp) = self.state.withLock { state -> (Task<Void, Never>?, Slot?) in
             var givenUp: Slot?
             if isLimited, state.slots.count >= self.pendingMax {
-                // Work may continue after it is cancelled, so the number of given-up places is bounded too.
+                // Work may continue after it is cancelled, so the number of evicted slots is bounded too.
                 guard state.givenUp.count < self.pendingMax, let number = state.slotToEvict(for: origin) else {
                     return (nil, nil)
                 }
@@ -122,7 +122,7 @@ final class DecisionPool: Sendable {
                 state.givenUp.insert(number)
             }
             state.lastNumber += 1
-            // The task's end waits for this lock.
+            // The task needs this lock to release its slot, so it cannot do so before the slot is recorded.
             let task = begin(state.lastNumber)
             state.slots[state.lastNumber] = Slot(origin: origin, task: task, onGivenUp: onGivenUp)
             state.counts[origin, default: 0] += 1
@@ -147,7 +147,7 @@ final class DecisionPool: Sendable {
 
     /// Runs a closure on the loop, such as the handler of an outcome.
     ///
-    /// - Returns: false if the loops are about to end, and it never runs.
+    /// - Returns: false if the loops are about to shut down, in which case the closure never runs.
     @discardableResult
     func post(on loop: any EventLoop, _ body: @escaping @Sendable () -> Void) -> Bool {
         self.isOpen.withLock { isOpen in

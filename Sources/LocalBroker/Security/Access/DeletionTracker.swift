@@ -13,7 +13,7 @@ struct DeletionTracker: Sendable {
     /// All sessions of the user on this node were created after the deletion with this stamp.
     func appliedStamp(of user: UserName) -> Int64? { self.applied.map { $0[user] ?? 0 } }
 
-    /// The sessions of all users that `onChanged` has returned are ending.
+    /// Records that the sessions of all users that `onChanged` has returned are being ended.
     mutating func onApplied() {
         if self.hasSeenUsers { self.applied = self.stamps }
     }

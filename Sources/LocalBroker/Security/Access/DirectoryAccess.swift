@@ -7,7 +7,7 @@ import Synchronization
 /// Why a client may not connect or stay connected.
 struct Revocation {
     let reason: ReasonCode
-    /// For the log.
+    /// The text for the log.
     let explanation: String
     let level: Logger.Level
 
@@ -30,7 +30,7 @@ final class DirectoryAccess: Sendable {
     private let decoyKey: Mutex<UInt128?> = Mutex(nil)
     private let areUsersAnnounced = Atomic<Bool>(false)
 
-    /// - Parameter key: random and secret.
+    /// - Parameter key: a random secret, from which decoy salts are derived until the directory has users.
     init(hasUsers: Bool, key: [UInt8]) {
         self.hasUsers = hasUsers
         self.key = key
@@ -109,7 +109,8 @@ final class DirectoryAccess: Sendable {
         return Revocation(.banned, "its client ID, user name or address is banned", .info)
     }
 
-    /// Applies to every client with the name of a directory user, however it was authenticated.
+    /// Why a user's account prevents this login; nil if it does not. The check applies to every client with the name of
+    /// a directory user, however it was authenticated.
     func lock(clientID: String, userName: String?) -> Revocation? {
         guard let account: DirectoryAccount = self.account(named: userName) else { return nil }
         guard account.allowsLogin(clientID: Array(clientID.utf8)) else {

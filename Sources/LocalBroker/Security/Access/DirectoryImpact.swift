@@ -1,7 +1,7 @@
 /// Which clients a change of the directory may affect.
 struct DirectoryImpact: Sendable {
     var users: Set<UserName> = []
-    /// Those of `users` whose sessions end.
+    /// The subset of `users` that were deleted, and whose sessions must end.
     var deletedUsers: Set<UserName> = []
     var hasRoles: Bool = false
     var hasBans: Bool = false

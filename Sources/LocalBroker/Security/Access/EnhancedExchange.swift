@@ -85,7 +85,7 @@ final class EnhancedExchange {
 
     private static func outcome(_ step: EnhancedAuthenticationStep) -> Outcome {
         switch step {
-        // Too long for a property.
+        // The data does not fit into the Authentication Data property.
         case .challenge(let data?) where data.count > UInt16.max, .accept(_, let data?) where data.count > UInt16.max:
             .decided(.refused(.implementationSpecificError, "the authenticator's response is too large"), data: nil)
         case .challenge(let data): .challenge(data)

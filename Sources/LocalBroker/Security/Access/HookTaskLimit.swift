@@ -6,7 +6,7 @@ import Synchronization
 final class HookTaskLimit: Sendable {
     /// A call beyond the concurrency limit waits for its turn.
     let scheduler: FairScheduler
-    /// Calls that have ended. While the number grows, it is worth waiting for a turn.
+    /// The number of hook calls that have ended. While it grows, waiting calls can still expect to get a turn.
     private let ended = Atomic<UInt64>(0)
     private let failures = Atomic<UInt64>(0)
     private let failureLines = Mutex(WindowedRateLimit(in: .seconds(60)))

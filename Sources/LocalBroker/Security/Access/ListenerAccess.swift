@@ -8,7 +8,7 @@ extension BrokerConfiguration.Listener {
         /// This file instead of the one in `BrokerConfiguration.access`.
         case path(String)
 
-        /// The effective path, given the broker-wide one.
+        /// The effective path, given the path in `BrokerConfiguration.access`.
         package func resolved(_ brokerWide: String?) -> String? {
             switch self {
             case .inherited: return brokerWide

@@ -14,7 +14,7 @@ final class PasswordHashPool: Sendable {
     private let scheduler: FairScheduler
     private let pool: NIOThreadPool
 
-    /// Its threads never end.
+    /// Starts the threads, which run until the process exits.
     init(threads: Int) {
         self.scheduler = FairScheduler(count: threads)
         self.pool = NIOThreadPool(numberOfThreads: threads)
@@ -24,7 +24,7 @@ final class PasswordHashPool: Sendable {
     /// How much work waits for its turn.
     var waitingCount: Int { self.scheduler.waitingCount }
 
-    /// Does some work on one of the threads; nil if the task is cancelled before.
+    /// Runs `work` on one of the pool's threads. Returns nil if the task is cancelled before the work starts.
     func run<Value: Sendable>(_ work: @escaping @Sendable () -> Value) async -> Value? {
         let value = await self.scheduler.run(for: Self.origin) {
             // This throws only if the task is cancelled.

@@ -11,9 +11,9 @@ enum ReadableTopics {
 
 /// Authorizes messages for one client by their topics.
 final class ReadFilter: Sendable {
-    /// One of them must allow the topic. An offline client whose listener is not known has rules for each ACL.
+    /// At least one rule set must allow the topic. An offline client whose listener is not known has one for each ACL.
     private let rules: [TopicRules]
-    /// Subscriptions that the application has made for the client, though the rules allow nothing of them.
+    /// Subscriptions that the application has made for the client, although the rules allow none of their topics.
     private let exempt: TopicRules.Filters
     /// If set, a topic must also match one of these subscriptions, which the authorizer or the service has approved.
     let approved: TopicRules.Filters?

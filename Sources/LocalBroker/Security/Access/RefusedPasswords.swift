@@ -8,7 +8,7 @@ import Synchronization
 /// not the user exists.
 final class RefusedPasswords: Sendable {
     private struct State {
-        /// The hashes that each attempt has failed to match. It may match others.
+        /// The hashes that each attempt has failed to match. The same attempt may still match other hashes.
         var hashes: [UInt128: [PasswordHash]] = [:]
         var order = CircularBuffer<UInt128>(initialCapacity: 1)
     }

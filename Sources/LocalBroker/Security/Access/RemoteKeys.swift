@@ -23,7 +23,7 @@ final class RemoteKeys: Sendable {
     private let stored: StoredKeySet?
     private let logger: Logger
     private let state: Mutex<State>
-    /// Locked during each call, because the event loops that it posts to end after `stop`.
+    /// The callback runs under this lock, because it posts to event loops that are shut down after `stop` returns.
     private let onChange: Mutex<(@Sendable () -> Void)?> = Mutex(nil)
 
     /// Loads the stored set, if there is one.
@@ -32,7 +32,7 @@ final class RemoteKeys: Sendable {
         if case .directory(let path) = broker.storage {
             stored = StoredKeySet(directory: path, sourceIdentity: source.identity)
         }
-        // Anybody can send tokens with unknown keys. While the source hangs, other logins keep half of the places.
+        // Anybody can send tokens with unknown keys. If the source hangs, they may occupy only half of the login slots.
         let waitersMax: Int = max(1, broker.access.maximumPendingDecisions / 2)
         let refresh: TimeAmount = .seconds(Int64(max(1, refreshSeconds)))
         var state: State = State(schedule: KeyFetchSchedule(refresh: refresh, waitersMax: waitersMax))

@@ -3,7 +3,7 @@ enum Sparkplug {
     static let certificatePrefix: [UInt8] = Array("$sparkplug/certificates/".utf8)
     private static var slash: UInt8 { UInt8(ascii: "/") }
 
-    /// Whether it is `spBv1.0/GROUP/NBIRTH/NODE` or `spBv1.0/GROUP/DBIRTH/NODE/DEVICE`.
+    /// Whether the topic is `spBv1.0/GROUP/NBIRTH/NODE` or `spBv1.0/GROUP/DBIRTH/NODE/DEVICE`.
     @inline(__always)
     static func isBirth(_ topic: UnsafeRawBufferPointer) -> Bool {
         // Every message is checked, so the first eight bytes, `spBv1.0/`, are compared as one number.
@@ -25,7 +25,7 @@ enum Sparkplug {
         topic.first == UInt8(ascii: "$") && topic.prefix { $0 != Self.slash }.elementsEqual("$sparkplug".utf8)
     }
 
-    /// The original of a certificate's topic, or of a filter for certificates; nil for any other.
+    /// Maps a certificate's topic or filter to its original below `spBv1.0`; nil if it is not below `$sparkplug`.
     static func original(of topic: some Collection<UInt8>) -> [UInt8]? {
         guard Self.isReserved(topic) else { return nil }
         let levels = topic.split(separator: Self.slash, maxSplits: 3, omittingEmptySubsequences: false)

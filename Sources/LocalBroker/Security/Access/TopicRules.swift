@@ -15,12 +15,12 @@ struct TopicRules: Sendable, Equatable {
             self.ends.append(self.bytes.count)
         }
 
-        /// Whether one of them matches a topic. Needs no allocation.
+        /// Whether any filter matches the topic. Does not allocate.
         func match(_ topic: UnsafeRawBufferPointer) -> Bool {
             self.contains { TopicFilter.matches(filter: $0, topic: topic) }
         }
 
-        /// Whether a predicate holds for one of them. Needs no allocation.
+        /// Whether the predicate holds for any filter. Does not allocate.
         @inline(__always)
         func contains(where predicate: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             self.bytes.withUnsafeBytes { bytes in
@@ -37,7 +37,7 @@ struct TopicRules: Sendable, Equatable {
     var publish = Filters()
     var subscribe = Filters()
     var denied = Filters()
-    /// Decides before `publish` and `subscribe`, but after `denied`.
+    /// These rules take precedence over `publish` and `subscribe`, but not over `denied`.
     var ordered: OrderedRules?
     /// Whether everything that no rule mentions is left to the topic service.
     var allowsOthers: Bool = false

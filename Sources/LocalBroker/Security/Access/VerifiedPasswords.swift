@@ -27,7 +27,7 @@ final class VerifiedPasswords: Sendable {
     }
 
     func contains(_ password: [UInt8], for hashes: [PasswordHash]) -> Bool {
-        // It is computed for unknown users too, so that they take the same time.
+        // The digest is computed for unknown users too, so that timing does not reveal which users exist.
         let digest: UInt128 = Self.digest(password, hashes.isEmpty ? [.nobody] : hashes)
         guard !hashes.isEmpty else { return false }
         return self.state.withLock { (state: inout State) -> Bool in
@@ -72,7 +72,7 @@ final class VerifiedPasswords: Sendable {
     }
 
     private static func digest(_ password: [UInt8], _ hashes: [PasswordHash]) -> UInt128 {
-        // No hash contains a space.
+        // No hash contains a space, so the joined key is unambiguous.
         let key: String = hashes.map { $0.description }.joined(separator: " ")
         return HMACSHA256.code(of: password, key: Array(key.utf8)).prefix(16).reduce(0) { $0 << 8 | UInt128($1) }
     }

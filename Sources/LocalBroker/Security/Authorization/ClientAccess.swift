@@ -37,16 +37,16 @@ final class ClientAccess {
     /// The exchange of a re-authentication in progress.
     var exchange: EnhancedExchange?
 
-    /// Only such rules depend on a message's QoS and retain flag.
+    /// Whether the client has ordered rules, the only rules that depend on a message's QoS and retain flag.
     private var hasOrderedRules: Bool
     /// Whether rules or the authorizer apply to the client.
     @exclusivity(unchecked) private(set) var hasRules: Bool
-    /// The application's hooks; nil if there are none, or as long as `mayHaveHooks`.
+    /// The application's hooks; nil if there are none, or while `mayHaveHooks` is true.
     @exclusivity(unchecked) private(set) var hooks: ClientHooks?
     /// Whether the hooks have yet to be looked up; see `Connection.hooks(of:)`. If the broker has hooks, the client's
     /// `ClientInfo` is created when it connects.
     @exclusivity(unchecked) private(set) var mayHaveHooks: Bool
-    /// The last topic that the client was allowed to publish to, with the kind of message and how long that holds.
+    /// The last topic that the client was allowed to publish to, the kind of message, and when that decision expires.
     private var lastTopic: [UInt8] = []
     private var lastKind: UInt8 = 0
     private var lastUntil = NIODeadline.uptimeNanoseconds(0)

@@ -21,7 +21,8 @@ struct ClientAuthorization {
 
     mutating func onQueueDrained() { self.queueFilter = nil }
 
-    /// The client is about to get a subscription that its rules cover in part.
+    /// Starts checking the session's messages, because it is about to get a subscription that the rules only partly
+    /// allow.
     func beginFiltering(_ session: Session) {
         guard session.readable.filter == nil, let access: ClientAccess = self.access else { return }
         session.readable = .filtered(access.suspension.filter(access.rules, of: session, needsApproval: false))

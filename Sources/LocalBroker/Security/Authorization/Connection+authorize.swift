@@ -171,7 +171,8 @@ extension Connection {
         _ = self.shard.shared.access.checks.decide(
             for: self.remote.origin,
             on: self.shard.eventLoop,
-            // Requests to the service queue instead, so that clients that publish simultaneously stay connected.
+            // Requests to the service are queued rather than limited, so that clients that publish simultaneously stay
+            // connected.
             isLimited: access.authorizer != nil,
             busy: false,
             late: { false },
@@ -185,7 +186,8 @@ extension Connection {
 
     // MARK: After changes
 
-    /// The access files were read again.
+    /// Checks the client's certificate, credentials and rules again, after the access files or the directory have
+    /// changed.
     func reauthorize() {
         self.checkRevocation()
         guard self.isOpen, let access = self.clientAccess else { return }
@@ -216,7 +218,7 @@ extension Shard {
     /// How many clients and filters are checked at a time: each filter is compared with all rules.
     private static let reauthorizedPerTick = 500
 
-    /// The access files were read again: checks all clients, some at a time.
+    /// Checks all clients again, in batches, after the access files have been reloaded.
     func reauthorizeClients() {
         self.retainedPublishers.onRulesChanged()
         for case let session? in self.sessions.slots where session.connection == nil {

@@ -23,7 +23,7 @@ extension Connection {
         self.shard.logger.notice("will \(event) authorized to publish to its topic", metadata: self.metadata)
     }
 
-    /// Must precede the publication of the will.
+    /// Discards a suspended will when the connection ends. Must be called before the will is published.
     func endSuspension() {
         guard let suspension: Suspension = self.clientAccess?.suspension else { return }
         if suspension.hasWill { self.will = nil }
@@ -76,7 +76,8 @@ extension Connection {
         if self.session != nil { self.scheduleRecheck(access) }
     }
 
-    /// No event reports that the authorizer or the service has changed its decision.
+    /// Asks about unapproved subscriptions again later, because no event reports that the authorizer or the service has
+    /// changed its decision.
     private func scheduleRecheck(_ access: ClientAccess) {
         guard access.suspension.beginRecheck() else { return }
         let delay: TimeAmount = min(max(self.cacheTime(access), .seconds(1)), .minutes(1))
@@ -92,8 +93,8 @@ extension Connection {
 }
 
 extension Shard {
-    /// Takes a session out of the groups of these subscriptions, which would lose the messages assigned to it, and returns
-    /// it to all others.
+    /// Removes a session from the share groups of these filters, because messages assigned to it there would be lost.
+    /// The session rejoins all its other suspended groups.
     func suspendShares(_ filters: Set<FilterKey>, of session: Session) {
         guard !filters.isEmpty || !session.state.suspendedShares.isEmpty else { return }
         var operations: [RouteOperation] = filters.map { .unsubscribe(filter: $0.bytes, session.subscriberID) }

@@ -17,7 +17,8 @@ struct Suspension {
 
     mutating func exempt(_ filter: FilterKey) { self.exempt.insert(filter) }
 
-    /// Returns whether there were exemptions, some of which may have ended.
+    /// Drops the exemptions of subscriptions that have ended. Returns whether there were any exemptions before the
+    /// call.
     mutating func onUnsubscribed(_ session: Session) -> Bool {
         guard !self.exempt.isEmpty else { return false }
         self.exempt.formIntersection(session.state.subscriptions.keys)

@@ -3,7 +3,7 @@ import Protocol
 /// Applies a change of the directory to a shard's connections and then its sessions, in slices.
 final class DirectorySweep: Sendable {
     private static let stepsMax: Int = 5_000
-    /// The cost of compiling a client's rules or ending a session, relative to skipping one.
+    /// The cost in steps of compiling a client's rules or ending a session. Skipping a client costs one step.
     private static let stepsPerChange: Int = 20
 
     private let impact: DirectoryImpact
@@ -91,7 +91,7 @@ final class DirectorySweep: Sendable {
             return
         }
         let request: ShardTransferRequest = Self.prepareDeletion(of: session)
-        // The caller is still working on the session.
+        // The request is posted for later, because the caller is still working on the session.
         shard.shared.mailboxes[shard.index].post(.command { $0.transferSession(request) })
     }
 

@@ -10,8 +10,8 @@ struct OfflineAccess: Sendable {
     private let access: AccessControl
     /// The directory when the replica was promoted; nil for a node's own sessions.
     ///
-    /// A promoted replica is never swept. It gains no new sessions, so every later deletion applies to all its
-    /// sessions.
+    /// No `DirectorySweep` runs on a promoted replica. The replica gains no new sessions, so every later deletion
+    /// applies to all its sessions.
     private let atPromotion: Directory?
     /// When the replica last heard from its primary. Deletions since then apply too.
     private let lastContact: NIODeadline

@@ -2,7 +2,7 @@ import Logging
 import NIOCore
 import Protocol
 
-/// Authenticates the client of one CONNECT, from the ban check to the verdict. Owned by the connection's event loop.
+/// Authenticates the client of one CONNECT, from the ban check to the result. Owned by the connection's event loop.
 final class Login {
     /// What the connection must do next.
     enum Step {
@@ -14,7 +14,7 @@ final class Login {
         case accept(AcceptedClient, AuthenticatedIdentity, method: String?)
     }
 
-    /// Its client ID changes if the listener uses the user name instead.
+    /// The request. Its client ID is replaced by the user name if the listener has `usesUserNameAsClientID`.
     private(set) var request: AuthenticationRequest
     /// The data of the last step of enhanced authentication, for CONNACK.
     private(set) var finalData: [UInt8]?
@@ -110,7 +110,7 @@ final class Login {
             }
             self.request.clientID = name
         }
-        // Only now are both names final.
+        // Bans are checked again, because only now are the client ID and the user name final.
         let clientID: String = self.request.clientID
         let revocation: Revocation? =
             self.ban(clientID: clientID, userName: client.userName)
@@ -157,7 +157,7 @@ final class Login {
 
     // MARK: Enhanced authentication
 
-    /// Asks the application's authenticator first.
+    /// Begins enhanced authentication, unless the application's authenticator, which is asked first, decides otherwise.
     private func beginExchange(_ method: String, _ data: [UInt8]?) {
         let (access, request) = (self.access, self.request)
         guard let exchange: EnhancedExchange = access.beginExchange(method, request, passwords: self.passwords) else {

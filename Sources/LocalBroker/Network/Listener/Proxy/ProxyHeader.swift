@@ -4,13 +4,14 @@ import NIOCore
 ///
 /// https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt
 struct ProxyHeader: Equatable {
-    /// The client's address; nil if the proxy names none: for a connection of its own (LOCAL), or one that is not IP
-    /// (UNKNOWN, UNSPEC, a Unix socket).
+    /// The client's address; nil for the proxy's own connections (LOCAL) and for those that do not use IP (UNKNOWN,
+    /// UNSPEC, a Unix socket).
     var source: SocketAddress?
     /// Bytes of the header. The client's own bytes follow.
     var length: Int
 
-    /// The most that may follow the first 16 bytes of a version 2 header: addresses, and extensions, which are skipped.
+    /// The maximum length of a version 2 header after its first 16 bytes. That part holds the addresses, and
+    /// extensions, which are skipped.
     static let bodyLengthMax = 4096
     /// The longest version 1 header, with its line end.
     static let lineLengthMax = 107
@@ -86,7 +87,8 @@ struct ProxyHeader: Equatable {
     // MARK: Version 2
 
     private static func parseBinary(_ bytes: RawSpan) throws(ProxyHeaderError) -> ProxyHeader? {
-        // Version and command, family, and the length of the rest in two bytes. Each is checked as soon as it is there.
+        // After the signature come the version and command, the address family, and the two-byte length of the rest.
+        // They are checked as early as possible.
         if bytes.byteCount > 12, bytes[12] != 0x20, bytes[12] != 0x21 {
             throw ProxyHeaderError("the PROXY header's version or command is unknown")
         }
@@ -121,7 +123,7 @@ struct ProxyHeader: Equatable {
         var packed = ByteBuffer()
         for index in start..<(start + length) { packed.writeInteger(bytes[index]) }
         let port = Int(bytes[portAt]) << 8 | Int(bytes[portAt + 1])
-        // This fails only for another length.
+        // This fails only if the address is neither 4 nor 16 bytes long.
         return try? SocketAddress(packedIPAddress: packed, port: port)
     }
 }

@@ -28,7 +28,7 @@ final class ProxyHeaderHandler: ChannelInboundHandler, RemovableChannelHandler {
         case .passing: context.fireChannelRead(data)
         case .failed: break
         case .reading:
-            // This never holds more than a header and one read, as it is parsed as soon as it is complete.
+            // `held` never exceeds a header plus one read, because the header is parsed as soon as it is complete.
             self.held.writeImmutableBuffer(self.unwrapInboundIn(data))
             self.read(context)
         }

@@ -1,13 +1,13 @@
 import NIOCore
 
-/// Returns the memory of a TLS connection's buffers to the system when a burst is over. NIO's handler keeps one for each
-/// direction, as large as it has ever been. After a 200 kB message in each direction, a connection keeps 55 kB with this
+/// Returns the memory of a TLS connection's buffers to the system when a burst is over. NIO's handler keeps one buffer
+/// for each direction, at its peak size. After a 200 kB message in each direction, a connection keeps 55 kB with this
 /// type and 317 kB without it (the workload of `test_tls_memory.py`).
 ///
 /// The buffers are private to the handler, so they are captured from its output. A buffer that is referenced here would
 /// be copied when the handler reuses it, so each reference is dropped before that. Owned by the shard's event loop.
 final class IdleTLSBuffers {
-    /// Less than this touches too few pages to be worth a timer.
+    /// A smaller read or write touches too few pages to be worth a timer.
     private static let burstBytes = 8 * 1024
     static let idleTime = TimeAmount.milliseconds(500)
 
@@ -31,7 +31,7 @@ final class IdleTLSBuffers {
         self.isTimerArmed = true
         self.sawBurst = false
         channel.eventLoop.assumeIsolated().scheduleTask(in: Self.idleTime) {
-            // It fails only if the connection has ended.
+            // Reading the option fails only if the connection has ended.
             guard channel.isActive, let unsent = try? channel.syncOptions?.getOption(.bufferedWritableBytes) else {
                 return
             }

@@ -3,8 +3,8 @@ import NIOCore
 import NIOSSL
 import Synchronization
 
-/// The certificates of one listener, as they were last read without an error. New handshakes use them; open connections
-/// keep theirs.
+/// The last successfully loaded certificates of one listener. New handshakes use them, whereas open connections keep
+/// the certificates that they began with.
 final class TLSContext: Sendable {
     private struct State {
         var context: NIOSSLContext
@@ -25,13 +25,13 @@ final class TLSContext: Sendable {
         self.state = Mutex(try Self.load(options, isWebSocket: isWebSocket))
     }
 
-    /// Reads the files again. Puts their content in force, or throws and changes nothing.
+    /// Reloads the files. If one cannot be used, this throws and the previous contents stay in use.
     func reload() throws(TLSFileError) {
         let new = try Self.load(self.options, isWebSocket: self.isWebSocket)
         self.state.withLock { $0 = new }
     }
 
-    /// The files that are read.
+    /// The paths of the certificate, key, CA and revocation files that are configured.
     var files: [String] {
         [self.options.certificateFile, self.options.privateKeyFile]
             + [self.options.authorityFile, self.options.revocationFile].compactMap { $0 }
@@ -40,7 +40,7 @@ final class TLSContext: Sendable {
     /// When the broker's certificate expires, in seconds since the Unix epoch.
     var expirySeconds: Int { self.state.withLock { $0.expirySeconds } }
 
-    /// Nil without such a file.
+    /// The revoked certificates; nil if no revocation file is configured.
     var revoked: RevocationList? { self.state.withLock { $0.revoked } }
 
     /// Whether a verified client certificate, or an intermediate CA above it, is revoked.
@@ -117,7 +117,7 @@ final class TLSContext: Sendable {
         )
         configuration.minimumTLSVersion = options.minimumVersion == .v13 ? .tlsv13 : .tlsv12
         configuration.applicationProtocols = [isWebSocket ? "http/1.1" : "mqtt"]
-        // The same time for which a connection without TLS may stay half-closed.
+        // This matches the time for which a connection without TLS may stay half-closed.
         configuration.shutdownTimeout = .seconds(2)
         if options.clientCertificates != .none {
             guard !authorities.isEmpty else {

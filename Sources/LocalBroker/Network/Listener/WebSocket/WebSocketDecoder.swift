@@ -1,9 +1,9 @@
 import NIOCore
 
-/// Finds the payloads in a client's frames. A value without IO.
+/// Extracts the payloads from a client's WebSocket frames. It does no I/O.
 ///
-/// MQTT takes the payloads of binary frames as one stream of bytes, however they are split into frames and messages
-/// [MQTT-6.0.0-2]. So each payload is passed on as it arrives, and only a control frame's is kept.
+/// MQTT treats the payloads of binary frames as one stream of bytes, however they are split into frames and messages
+/// [MQTT-6.0.0-2]. Each payload is therefore passed on as it arrives, and only control frames are buffered.
 struct WebSocketDecoder {
     /// A control frame that needs a response.
     enum Control: Equatable {

@@ -1,4 +1,4 @@
-/// What a WebSocket client did wrong.
+/// A protocol error by a WebSocket client.
 enum WebSocketError: Error, Equatable, CustomStringConvertible {
     /// The opening request was refused with this status. [RFC 6455, 4.2.2]
     case refused(status: Int, String)

@@ -29,7 +29,7 @@ enum WebSocketFraming {
         buffer.writeImmutableBuffer(payload)
     }
 
-    /// Writes a close frame without text, and without a code if the client's had none.
+    /// Writes a close frame without a reason text. `code` is nil when answering a close frame that had no code.
     static func writeClose(code: UInt16?, into buffer: inout ByteBuffer) {
         Self.writeHeader(.close, length: code == nil ? 0 : 2, into: &buffer)
         if let code { buffer.writeInteger(code) }

@@ -3,8 +3,8 @@ import NIOCore
 /// Carries MQTT over a WebSocket: responds to the opening request, takes payloads out of frames, and sends each flush
 /// as one frame. [RFC 6455, MQTT 6]
 ///
-/// `Connection` sees only a stream of bytes. This handler keeps nothing but an incomplete control frame. So
-/// if the client is not read from, the socket slows it down.
+/// `Connection` sees only a stream of bytes. This handler buffers nothing but an incomplete control frame, so pausing
+/// reads still slows the client down through TCP flow control.
 final class WebSocketHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -116,7 +116,8 @@ final class WebSocketHandler: ChannelDuplexHandler {
             context.writeAndFlush(self.wrapOutboundOut(frame), promise: nil)
             context.close(promise: nil)
         case (.close, .closing):
-            // `Connection` has closed because of the payload. This frame is the client's response, or its own close.
+            // `Connection` has already closed in response to the payload. This frame is either the client's reply to
+            // that close, or a close that the client began independently.
             context.close(promise: nil)
         case (.violation(let code, let error), .open):
             self.closeCode = code

@@ -7,12 +7,12 @@ import Support
 /// on the local network, any page that a user on that network visits would be trusted too.
 enum WebSocketOrigins: Equatable {
     case any
-    /// Pages on this host, on a private address, or under a name that exists only in local networks; and apps. Any
-    /// other name proves nothing, not even the broker's own: its owner can let it resolve to any address.
+    /// Allows apps, and pages on this host, on a private address, or under a name that exists only in local networks.
+    /// Any other name proves nothing, even the broker's own, because a name's owner can point it at any address.
     case ownNetwork
     case listed([String])
 
-    /// What applies to a listener.
+    /// Derives the allowed origins from a listener's configuration.
     init(_ listener: BrokerConfiguration.Listener, of broker: BrokerConfiguration) {
         if let allowed = listener.webSocket?.allowedOrigins {
             self = .listed(allowed)
@@ -31,7 +31,7 @@ enum WebSocketOrigins: Equatable {
             if Self.isApp(origin) { return true }
             guard let host = Self.host(of: origin) else { return false }
             if LocalName.matches(host) { return true }
-            // Anything but an IP address is a name.
+            // A host that does not parse as an IP address is a public name, and is refused.
             return AddressRule.isPrivate(try? SocketAddress(ipAddress: host, port: 0))
         }
     }
@@ -48,7 +48,7 @@ enum WebSocketOrigins: Equatable {
         return String(text)
     }
 
-    /// What is before and after `://` in an origin; nil if it has none.
+    /// The parts of an origin before and after `://`; nil if it has no `://`.
     private static func parts(_ origin: Substring) -> (scheme: Substring, rest: Substring)? {
         guard let end = origin.firstIndex(of: ":"), origin[end...].hasPrefix("://") else { return nil }
         return (origin[..<end], origin[end...].dropFirst(3))

@@ -2,7 +2,7 @@ import Crypto
 import NIOHTTP1
 import Support
 
-/// The request that opens a WebSocket: one HTTP/1.1 GET, checked as a value.
+/// Validates the HTTP/1.1 GET request that opens a WebSocket. It does no I/O.
 struct WebSocketRequest {
     /// The response to send.
     enum Decision: Equatable {
@@ -10,10 +10,10 @@ struct WebSocketRequest {
         case refuse(status: Int, reason: String)
     }
 
-    /// The most bytes of the request line and header fields together. Browsers also send the host's cookies, whatever
-    /// these are for.
+    /// The maximum total size of the request line and header fields, in bytes. It is large because browsers also send
+    /// all of the host's cookies.
     static let lengthMax = 32 * 1024
-    /// The names of MQTT over WebSocket, in any case. The first is the standard's. [MQTT-6.0.0-3]
+    /// The subprotocol names for MQTT, compared case-insensitively. The first is the standard one. [MQTT-6.0.0-3]
     static let subprotocols = ["mqtt", "mqttv3.1", "mqttv3.1.1", "mqttv5", "mqttv5.0"]
 
     let head: HTTPRequestHead
@@ -87,7 +87,7 @@ struct WebSocketRequest {
         return .accept(response: Self.acceptance(key: key, subprotocol: subprotocol))
     }
 
-    /// Whether it is 16 bytes in base64: 22 digits and two padding characters.
+    /// Whether the key is 16 bytes in base64: 22 digits and two padding characters.
     private static func isKey(_ key: String) -> Bool {
         let bytes = Array(key.utf8)
         guard bytes.count == 24, bytes[22] == 0x3D, bytes[23] == 0x3D else { return false }
@@ -108,7 +108,7 @@ struct WebSocketRequest {
         """
     }
 
-    /// Proves to the client that its request was read. [RFC 6455, 4.2.2]
+    /// Computes `Sec-WebSocket-Accept`, which proves to the client that its request was read. [RFC 6455, 4.2.2]
     static func acceptKey(_ key: String) -> String {
         let digest = Insecure.SHA1.hash(data: Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
         return Base64.encode(Array(digest))

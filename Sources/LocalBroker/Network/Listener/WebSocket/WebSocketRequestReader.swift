@@ -1,8 +1,8 @@
 import NIOCore
 import NIOHTTP1
 
-/// Reads the HTTP request that opens a WebSocket, leaves the pipeline and reports the verdict. Owned by the connection's
-/// event loop.
+/// Reads the HTTP request that opens a WebSocket, removes itself from the pipeline, and reports whether to accept the
+/// request. Owned by the connection's event loop.
 ///
 /// It calls NIO's decoder without a `ByteToMessageHandler`, which would retain the shard's shared read buffer and could
 /// leave the pipeline only in a later tick.
@@ -18,7 +18,7 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
     private let onDecision: (WebSocketRequest.Decision, _ rest: ByteBuffer) -> Void
     private let decoder: HTTPRequestDecoder = HTTPRequestDecoder(leftOverBytesStrategy: .dropBytes)
     private let collector: RequestHeadCollector = RequestHeadCollector()
-    /// Everything passed to the decoder so far. The reader index marks what it has consumed.
+    /// Everything passed to the decoder so far. The reader index marks how much the decoder has consumed.
     private var received: ByteBuffer = ByteBuffer()
 
     /// - Parameters:
