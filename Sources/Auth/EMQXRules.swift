@@ -5,19 +5,19 @@ package struct OrderedRule: Sendable, Hashable {
     package var allows: Bool
     package var appliesToPublish: Bool
     package var appliesToSubscribe: Bool
-    /// May contain `%c` and `%u` unless it is literal.
+    /// The topic filter, which may contain `%c` and `%u` unless `isLiteral` is set.
     package var filter: [UInt8]
-    /// Whether it matches only the identical topic or filter.
+    /// Whether the rule matches only the identical topic or filter.
     package var isLiteral: Bool
     package var qos: Set<UInt8>
-    /// Nil matches both values.
+    /// The retain flag that the rule applies to; nil for either value.
     package var retain: Bool?
 }
 
 /// Reads the `acl` of an EMQX login response or token.
 package struct EMQXRules {
     private static let placeholders: [String] = ["%u", "%c", "${username}", "${clientid}"]
-    /// Ignoring one of these conditions would widen its rule.
+    /// Unsupported conditions. A rule with one is an error, because ignoring the condition would widen the rule.
     private static let conditions: [String] = [
         "clientid_re", "username_re", "ipaddr", "zone", "zone_re", "listener", "listener_re",
     ]
@@ -92,7 +92,7 @@ package struct EMQXRules {
         }
     }
 
-    /// Nil stands for an item that is not a small number.
+    /// The QoS levels in a rule's `qos` field. An element is nil if its item is not an integer from 0 to 255.
     private static func levels(_ value: JWTClaimValue) -> [UInt8?] {
         switch value {
         case .number(let number): [UInt8(exactly: number)]

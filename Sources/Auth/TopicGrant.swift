@@ -6,9 +6,10 @@ public struct TopicGrant: Sendable, Hashable {
     public var publish: [String]
     /// The filters that the client may subscribe to. Each also permits narrower filters.
     public var subscribe: [String]
-    /// If set, these rules come first, and the ACL file and roles decide on what they do not match.
+    /// If set, these rules are checked first. The ACL file and roles decide on operations that none of them matches.
     package var ordered: [OrderedRule]?
-    /// Whether a topic service decides on what `ordered` does not match. Without any such source, it is denied.
+    /// Whether a topic service decides on operations that `ordered` does not match. If no ACL file, role or service
+    /// applies, such operations are denied.
     package var defersToService: Bool = false
 
     /// Creates a grant for the given filters.

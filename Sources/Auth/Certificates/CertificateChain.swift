@@ -25,7 +25,8 @@ enum CertificateChain {
 
     private static let intermediatesMax: Int = 10
 
-    /// Adds the intermediate CAs that an ordered chain lacks. The root is left out, because clients must have it already.
+    /// Adds the intermediate CAs that an ordered chain lacks. The root is left out, because clients must have it
+    /// already.
     static func completed(_ chain: [NIOSSLCertificate], from caCertificates: [NIOSSLCertificate]) -> [NIOSSLCertificate]
     {
         guard !caCertificates.isEmpty, let own: NIOSSLCertificate = chain.first,

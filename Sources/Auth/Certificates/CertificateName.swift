@@ -8,7 +8,8 @@ struct CertificateName: Sendable {
     }
 
     private let components: [[Attribute]]
-    /// Equal for names that TLS libraries treat as equal: string types, ASCII case and extra whitespace are ignored.
+    /// A comparison key that is equal for names that TLS libraries treat as equal. It ignores string types, ASCII case
+    /// and extra whitespace.
     let key: [[UInt8]]
 
     init?(_ element: DERElement) {

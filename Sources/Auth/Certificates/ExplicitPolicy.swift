@@ -14,7 +14,7 @@ package enum ExplicitPolicy {
     /// - Parameter path: the certificates below the root, from the top.
     package static func isSatisfied(by path: [PeerCertificate]) -> Bool {
         guard path.contains(where: Self.requiresPolicy) else { return true }
-        // Nil while any policy is allowed.
+        // The policies common to all certificates so far; nil while any policy is allowed.
         var shared: Set<ArraySlice<UInt8>>? = nil
         var mapped: Set<ArraySlice<UInt8>> = []
         var allowsAny: Bool = true

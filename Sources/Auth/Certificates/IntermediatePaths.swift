@@ -6,13 +6,14 @@ package struct IntermediatePaths: Sendable {
     private static let countMax: Int = 4096
     private static let countPerNameMax: Int = 16
 
-    /// By `CertificateName.key` of the path's last CA.
+    /// The paths, keyed by the `CertificateName.key` of their last CA.
     private var paths: [[[UInt8]]: [[PeerCertificate]]] = [:]
     private var count: Int = 0
 
     package init() {}
 
-    /// Records a path that starts below the root. At the limit, the path is checked in handshakes only.
+    /// Records a path that starts below the root. At the limit, the path is not recorded, so it is checked for
+    /// revocation only in handshakes.
     package mutating func insert(_ path: [PeerCertificate]) {
         guard let name: [[UInt8]] = path.last?.subjectName.key, self.count < Self.countMax else { return }
         let known: [[PeerCertificate]] = self.paths[name] ?? []

@@ -11,14 +11,14 @@ package struct PEMFile {
     package struct Block {
         /// What the block contains, such as "CERTIFICATE".
         package var label: String
-        /// The number of its first line, from 1.
+        /// The number of the block's first line, counted from 1.
         package var line: Int
         /// The bytes between the BEGIN and END lines; nil if the END line is missing.
         fileprivate var body: ArraySlice<UInt8>?
 
-        /// Whether a passphrase is needed to read it.
+        /// Whether the block needs a passphrase.
         package var isEncrypted: Bool {
-            // An older form of OpenSSL has a header in the block instead: "Proc-Type: 4,ENCRYPTED".
+            // OpenSSL's older format marks encryption with a header in the block: "Proc-Type: 4,ENCRYPTED".
             self.label == "ENCRYPTED PRIVATE KEY" || PEMFile.find(Array(",ENCRYPTED".utf8), in: self.body ?? []) != nil
         }
 
@@ -98,8 +98,8 @@ package struct PEMFile {
         var (position, line) = (0, 1)
         while self.blocks.count < limit, let start = Self.find(begin, in: bytes[position...]) {
             line += Self.lineEnds(in: bytes[position..<start.lowerBound])
-            // Accept only capital letters and the like: if dashes are missing, a key may follow, and labels appear in
-            // messages.
+            // Accept only the characters of a label. If the closing dashes are missing, key material may follow, and
+            // labels appear in error messages.
             let head: ArraySlice<UInt8> = bytes[start.upperBound...].prefix(256)
             let label = head.prefix { (0x20...0x5A).contains($0) && $0 != UInt8(ascii: "-") }
             var block = Block(label: String(decoding: label.prefix(40), as: UTF8.self), line: line)

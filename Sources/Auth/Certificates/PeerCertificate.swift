@@ -2,7 +2,7 @@ package import NIOSSL
 
 /// The fields of a certificate that identify its subject and link it to its issuer.
 ///
-/// Only these fields are read. swift-certificates refuses some certificates as a whole that BoringSSL has verified.
+/// Only these fields are parsed, because swift-certificates rejects some certificates that BoringSSL has verified.
 package struct PeerCertificate: Sendable {
     let signed: SignedDocument
     let serialNumber: ArraySlice<UInt8>
@@ -12,7 +12,7 @@ package struct PeerCertificate: Sendable {
     let publicKey: DERElement
     private let extensions: DERElement?
 
-    /// Nil if it cannot be read. (RFC 5280, section 4.1)
+    /// Returns nil if the certificate cannot be parsed. (RFC 5280, section 4.1)
     package init?(der bytes: [UInt8]) {
         guard let signed: SignedDocument = SignedDocument(bytes) else { return nil }
         var fields: [DERElement] = signed.body.children(limit: 10)
@@ -41,7 +41,7 @@ package struct PeerCertificate: Sendable {
 
     package var isSelfIssued: Bool { self.issuer.key == self.subjectName.key }
 
-    /// If the signature algorithm is not supported, the names alone decide.
+    /// Whether `ca` issued this certificate. If the signature algorithm is unsupported, only the names are compared.
     func isIssued(by ca: PeerCertificate) -> Bool {
         self.issuer.key == ca.subjectName.key && self.signed.verify(with: ca.publicKey) != .invalid
     }

@@ -19,7 +19,7 @@ struct RevocationDocument {
 
     init?(der bytes: [UInt8]) {
         guard let signed: SignedDocument = SignedDocument(bytes) else { return nil }
-        // An optional version, the algorithm, the issuer, one or two dates, and the entries if there are any.
+        // The fields are an optional version, the algorithm, the issuer, one or two dates, and any entries.
         var fields: [DERElement] = signed.body.children(limit: 7)
         guard fields.last?.encoded.endIndex == signed.body.encoded.endIndex else { return nil }
         if fields.first?.tag == DERElement.Tag.integer { fields.removeFirst() }

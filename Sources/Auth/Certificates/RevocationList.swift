@@ -18,7 +18,7 @@ package struct RevocationList: Sendable {
     private static let signersMax: Int = 8
 
     private let path: String
-    /// By `CertificateName.key` of the issuer.
+    /// The revoked serial numbers, keyed by the issuer's `CertificateName.key`.
     private var serialNumbers: [[[UInt8]]: Set<[UInt8]>] = [:]
     private var entryCount: Int = 0
     private var summaries: [Summary] = []

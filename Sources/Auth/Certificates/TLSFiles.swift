@@ -5,10 +5,10 @@ import Support
 /// Reads certificates and keys in PEM, with errors that name the file.
 package enum TLSFiles {
     private static let bytesMax = 16 * 1024 * 1024
-    /// Each key is tried with each certificate.
+    /// Limits the number of keys times the number of certificates, because each key is tried with each certificate.
     private static let pairsMax: Int = 2000
 
-    /// - Returns: at least one.
+    /// - Returns: at least one certificate.
     package static func certificates(_ path: String, what: String) throws(TLSFileError) -> [NIOSSLCertificate] {
         let file = try Self.read(path, what: what)
         var certificates: [NIOSSLCertificate] = []
@@ -26,7 +26,7 @@ package enum TLSFiles {
 
     /// A certificate with its chain, in the right order, and the key that belongs to it.
     ///
-    /// Both may be in one file, with several keys, and the certificates in any order.
+    /// The certificates and the key may share one file, which may hold several keys, and certificates in any order.
     ///
     /// - Parameter caCertificates: CA certificates that supply any intermediates missing from the chain.
     package static func identity(
@@ -51,7 +51,7 @@ package enum TLSFiles {
         )
     }
 
-    /// Makes a context for the certificate that was read from this file.
+    /// Creates a TLS context. `certificateFile` is used only in the error message.
     package static func makeContext(
         _ configuration: TLSConfiguration,
         certificateFile: String
@@ -63,7 +63,7 @@ package enum TLSFiles {
         }
     }
 
-    /// - Returns: at least one.
+    /// - Returns: at least one key.
     private static func privateKeys(_ path: String) throws(TLSFileError) -> [NIOSSLPrivateKey] {
         let what = "private key file"
         let file = try Self.read(path, what: what)

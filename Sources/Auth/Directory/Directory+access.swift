@@ -21,7 +21,7 @@ extension Directory {
         return self.index.roles[.role(name)]?.rules.allSatisfy { $0 == DirectoryRole() } == true
     }
 
-    /// What a user's roles allow. Whether the user may log in is a separate question.
+    /// The permissions that a user's roles give. This does not check whether the user may log in.
     package func permissions(of account: DirectoryAccount, clientID: [UInt8]) -> DirectoryPermissions {
         let name: [UInt8] = Array(account.name.utf8)
         return DirectoryPermissions(allowedByAll: account.versions.map { self.permissions($0.roles, clientID, name) })

@@ -22,7 +22,7 @@ package struct Directory: Sendable, CustomStringConvertible {
 
     package var isEmpty: Bool { self.recordCount == 0 }
     package var userCount: Int { self.index.userCount }
-    /// Includes deleted users.
+    /// Whether the directory has ever held a user, even one that has since been deleted.
     package var hasHeldUsers: Bool { self.index.hasHeldUsers }
     package var roleCount: Int { self.index.roleCount }
     package var description: String { "Directory(records: \(self.recordCount))" }

@@ -4,9 +4,10 @@ package struct DirectoryAccount: Equatable, Sendable {
     /// Zero if the user was never deleted. Otherwise the time of the last deletion by the deleting node's clock,
     /// raised if necessary so that each deletion increases it.
     ///
-    /// It survives adding the name again, so a node that receives both changes at once still notices the deletion.
+    /// The stamp survives re-creating the user, so a node that receives both changes at once still notices the
+    /// deletion.
     package let deletionStamp: Int64
-    /// Empty if the user is deleted.
+    /// The user's concurrent versions; empty if the user is deleted.
     let versions: [DirectoryUser]
 
     package var isDeleted: Bool { self.versions.isEmpty }

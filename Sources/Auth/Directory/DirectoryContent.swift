@@ -28,7 +28,8 @@ package struct DirectoryUser: Equatable, Codable, Sendable, CustomStringConverti
 package struct DirectoryRole: Equatable, Codable, Sendable {
     /// The role of clients without a user name.
     package static let anonymousName: String = "anonymous"
-    /// While it has no rules, users with only this role are treated like those of a password file.
+    /// The role of users imported without an ACL. While it has no rules, users with only this role are treated like
+    /// users from a password file.
     package static let unrestrictedName: String = "unrestricted-import"
 
     package var read: [String]
@@ -63,7 +64,7 @@ package struct DirectoryBan: Equatable, Sendable {
 
 /// The value of one version of a record.
 enum DirectoryContent: Equatable, Sendable {
-    /// A tombstone. A role's keeps its deny rules, which still bind users who were granted the role concurrently.
+    /// A tombstone. A role's tombstone keeps the deny rules, which still apply to users granted the role concurrently.
     case deleted(deny: [String])
     case user(DirectoryUser)
     case role(DirectoryRole)

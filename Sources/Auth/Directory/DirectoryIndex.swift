@@ -9,11 +9,11 @@ struct DirectoryIndex: Sendable {
     private(set) var userCount: Int = 0
     private(set) var hasHeldUsers: Bool = false
     private(set) var roleCount: Int = 0
-    /// Includes deleted roles.
+    /// All roles, including deleted ones.
     private(set) var roles: [DirectoryKey: Role] = [:]
     /// How many users have each role in any version.
     private(set) var grants: [DirectoryKey: Int] = [:]
-    /// The longest version of each ban, including expired ones.
+    /// The longest-lasting version of each ban, including expired bans.
     private(set) var bans: [DirectoryKey: DirectoryBan] = [:]
     private(set) var addressBans: [AddressRange: DirectoryBan] = [:]
     /// How many address bans have each prefix length.

@@ -6,9 +6,9 @@ package struct DirectoryLimits: Sendable {
     static let hashBytesMax: Int = 1024
     static let banSecondsMax: Int64 = Int64(UInt32.max)
 
-    /// The number of users, and separately the number of roles. Deleted ones do not count.
+    /// The maximum number of users, and separately of roles. Deleted users and roles do not count.
     package var recordsMax: Int
-    /// The encoded size of one version. History does not count, or a record would eventually become read-only.
+    /// The maximum encoded size of one version. History does not count, or a record would eventually become read-only.
     package var recordBytesMax: Int
 
     package init(recordsMax: Int = 100_000, recordBytesMax: Int = 256 * 1024) {

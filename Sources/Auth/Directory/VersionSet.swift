@@ -7,16 +7,17 @@ struct VersionSet: Sendable {
         var id: UInt128
         var content: DirectoryContent
 
-        /// Versions that share an identifier, which takes a cloned random generator, are ordered by content.
+        /// Orders versions by identifier, then by content. Only a cloned random generator can repeat an identifier.
         func precedes(_ other: Version) -> Bool {
             guard self.id == other.id else { return self.id < other.id }
             return self.content.bytes.lexicographicallyPrecedes(other.content.bytes)
         }
     }
 
-    /// Strictly ascending, and disjoint from `replaced`.
+    /// The versions that have not been replaced, in strictly ascending order. None of their identifiers is in
+    /// `replaced`.
     var current: [Version] = []
-    /// Strictly ascending.
+    /// The identifiers of all replaced versions, in strictly ascending order.
     var replaced: [UInt128] = []
     /// See `DirectoryAccount.deletionStamp`.
     var deletionStamp: Int64 = 0
@@ -26,7 +27,7 @@ struct VersionSet: Sendable {
 
     var hasConflict: Bool { self.current.dropFirst().contains { $0.content != self.current[0].content } }
 
-    /// Empty if the user is deleted.
+    /// The current versions of a user; empty if the user is deleted.
     var users: [DirectoryUser] { self.isDeleted ? [] : self.current.compactMap { $0.content.user } }
 
     var rules: [DirectoryRole] { self.current.compactMap { $0.content.rules } }

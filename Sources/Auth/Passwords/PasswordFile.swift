@@ -24,7 +24,8 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         case other(ArraySlice<UInt8>)
     }
 
-    /// Such lines can be very short, so the file's size limit does not bound their cost.
+    /// Limits the users with unusable hashes. Their lines can be very short, so the file's size limit does not bound
+    /// their cost.
     private static let lockedOutMax: Int = 100_000
 
     private var lines: [Line] = []

@@ -140,7 +140,7 @@ private func hashFields(_ text: Substring, separator: Unicode.Scalar) -> [Substr
     return fields.map { Substring($0) }
 }
 
-/// Rounds of PBKDF2 with each function.
+/// The cost of checking a password, in PBKDF2 rounds for each hash function.
 package struct PasswordEffort: Hashable, Sendable {
     var sha256Rounds = 0
     var sha512Rounds = 0
@@ -161,7 +161,7 @@ package struct PasswordEffort: Hashable, Sendable {
         )
     }
 
-    /// Spends the time for these rounds without a result.
+    /// Computes these rounds and discards the result, so that a failed login takes the same time for every user.
     package func spend(on password: [UInt8]) {
         let salt = [UInt8](repeating: 0, count: 16)
         if self.sha256Rounds > 0 { _ = PBKDF2.sha256(password, salt: salt, iterations: self.sha256Rounds) }

@@ -6,7 +6,8 @@ package struct PasswordTable: Sendable {
     package private(set) var hashes: [UserName: PasswordHash] = [:]
     /// Users whose hash is unusable. No other source may authenticate them.
     package let lockedOut: Set<UserName>
-    /// What every wrong password costs: as much as the most expensive hash of the file, whether the user exists or not.
+    /// The cost of every failed login, whether or not the user exists. It equals that of the file's most expensive
+    /// hash.
     package private(set) var effort = PasswordEffort()
     /// The key from which fake SCRAM data for unknown users is derived. It depends on the file and not on this process,
     /// because data that changed with each start would reveal which users do not exist.

@@ -3,8 +3,8 @@ import Support
 
 /// The server's side of one SCRAM-SHA-256 exchange (RFC 5802, RFC 7677), without channel binding.
 ///
-/// A pure value: the nonce and the user's verifier are passed in. An unknown user gets the same exchange, with a
-/// verifier that no password matches, so it does not reveal which users exist.
+/// The caller supplies the nonce and the user's verifier. An unknown user gets the same exchange, with a verifier that
+/// no password matches, so the exchange does not reveal which users exist.
 package struct SCRAMServer: Sendable {
     package static let method = "SCRAM-SHA-256"
     /// The size limit of a message, in bytes.
@@ -30,7 +30,7 @@ package struct SCRAMServer: Sendable {
         /// The GS2 header, which the client must repeat with its proof.
         var header: [UInt8]
         var nonce: [UInt8]
-        /// `client-first-message-bare,server-first-message,`
+        /// The start of the AuthMessage: `client-first-message-bare,server-first-message,`
         var transcript: [UInt8]
     }
 
@@ -56,7 +56,7 @@ package struct SCRAMServer: Sendable {
         }
     }
 
-    /// `n,,n=user,r=nonce`
+    /// Handles the client-first message, such as `n,,n=user,r=nonce`.
     private mutating func onFirst(_ message: [UInt8], _ verifier: (String) -> SCRAMVerifier) -> Step {
         let parts = message.split(separator: UInt8(ascii: ","), maxSplits: 2, omittingEmptySubsequences: false)
         guard parts.count == 3 else { return .failure("malformed SCRAM client-first message") }
@@ -92,7 +92,7 @@ package struct SCRAMServer: Sendable {
         return .challenge(first)
     }
 
-    /// `c=biws,r=nonce,p=proof`
+    /// Handles the client-final message, such as `c=biws,r=nonce,p=proof`.
     private static func onFinal(_ message: [UInt8], _ challenge: Challenge) -> Step {
         let fields = message.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
         guard fields.count >= 3, let header = Self.value("c", of: fields[0]),

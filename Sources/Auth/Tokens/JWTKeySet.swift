@@ -12,15 +12,15 @@ import Foundation
 
 /// The keys that tokens are checked with, read from the files of a `JWTConfiguration` or fetched from its key source.
 ///
-/// A key is for one algorithm, and a token is checked only with keys for the algorithm that it names: a public key never
-/// serves as a secret.
+/// A key is for one algorithm, and a token is checked only with keys for the algorithm that it names: a public key
+/// never serves as a secret.
 package struct JWTKeySet: Sendable {
     package static let fileBytesMax = 1024 * 1024
     static let keysMax = 1000
     static let secretBytesMin = 32
 
     package struct Key: Sendable {
-        /// A key has the same ID in a later set.
+        /// A hash of the algorithm and the key material, so the same key has the same ID after a reload.
         package var id: String
         var algorithm: String
         /// The key identifier; nil if the key is for tokens with any identifier, or none.
@@ -37,7 +37,7 @@ package struct JWTKeySet: Sendable {
 
     /// Reads the files.
     ///
-    /// - Throws: `AccessFileError` for the first that cannot be used.
+    /// - Throws: `AccessFileError` for the first file that cannot be used.
     package init(_ configuration: JWTConfiguration) throws(AccessFileError) {
         self.checksAudience = configuration.audience != nil
         if let path = configuration.secretFile {
@@ -110,7 +110,7 @@ package struct JWTKeySet: Sendable {
 
     /// The secret of a JSON Web Key; nil if the text is not such a key.
     ///
-    /// - Throws: `AccessFileError` if it has a public key in place of a secret, or the secret is too short.
+    /// - Throws: `AccessFileError` if the text has a public key instead of a secret, or the secret is too short.
     private static func secret(in text: String) throws(AccessFileError) -> [UInt8]? {
         let publicLabels = ["PUBLIC KEY", "CERTIFICATE"]
         let isPublic = PEMFile(text).blocks.contains { block in publicLabels.contains { block.label.hasSuffix($0) } }
@@ -166,7 +166,7 @@ package struct JWTKeySet: Sendable {
     }
 
     private mutating func add(publicKey block: PEMFile.Block) throws(AccessFileError) {
-        // The key's own type decides which of these can read it.
+        // Only the initializer for the key's type succeeds.
         let text = try block.text()
         let material = Array(text.utf8)
         if let key = try? JWTKit.Insecure.RSA.PublicKey(pem: text) {
@@ -238,7 +238,7 @@ package struct JWTKeySet: Sendable {
         }
     }
 
-    /// A member of a set. If it is not a key, nothing of it is kept.
+    /// One element of a key set. `key` is nil if the element is not a JSON Web Key.
     private struct Member: Decodable {
         var key: WebKey?
 
@@ -262,7 +262,8 @@ package struct JWTKeySet: Sendable {
         var y: String?
     }
 
-    /// Leaves out keys that are for something else, or of an unknown type. (RFC 7517, section 5)
+    /// Adds the keys of a JSON Web Key Set, except those not for signatures or of an unknown type. (RFC 7517, section
+    /// 5)
     private mutating func add(jwks text: String, _ path: String, allowsJSON5: Bool = true) throws(AccessFileError) {
         let set: WebKeySet
         let decoder = JSONDecoder()
@@ -344,7 +345,7 @@ package struct JWTKeySet: Sendable {
         }
     }
 
-    /// - Parameter only: the algorithm that the key is for; nil if it serves for all that can use it.
+    /// - Parameter only: the one algorithm that the key is restricted to; nil if the key has no restriction.
     private mutating func add(
         _ algorithm: String,
         _ kid: String?,
@@ -380,13 +381,13 @@ package struct JWTKeySet: Sendable {
 
     /// Checks a token's signature.
     ///
-    /// - Returns: its claims and the ID of its signing key; nil if none of the keys has signed it.
+    /// - Returns: the token's claims and the ID of its signing key; nil if none of the keys has signed it.
     package func verify(_ token: [UInt8]) async -> (claims: JWTClaims, keyID: String)? {
         guard let header = Self.header(of: token), !header.hasCriticalExtensions else { return nil }
         for key in self.keys where key.algorithm == header.alg {
             if let kid = key.kid, let requested = header.kid, kid != requested { continue }
-            // This throws for a wrong signature, and for claims that are no object: both mean that the token does not
-            // belong to this key.
+            // This throws for a wrong signature, or for claims that are not a JSON object. Either way, the key does not
+            // verify the token.
             if let claims = try? await key.verifier.value.verify(token, as: JWTClaims.self) { return (claims, key.id) }
         }
         return nil
@@ -399,7 +400,7 @@ package struct JWTKeySet: Sendable {
             : "the token is not signed with a known key"
     }
 
-    /// Whether a password has the form of a token: three parts, the first of which begins like every JSON object does.
+    /// Whether a password has the form of a token: three parts, of which the first begins with a base64-encoded `{"`.
     package static func looksLikeToken(_ password: [UInt8]) -> Bool {
         password.starts(with: "eyJ".utf8) && password.count(where: { $0 == UInt8(ascii: ".") }) == 2
     }
@@ -407,7 +408,8 @@ package struct JWTKeySet: Sendable {
     private struct Header: Decodable {
         var alg: String
         var kid: String?
-        /// No extension is supported, and an empty or malformed `crit` is invalid too. (RFC 7515, section 4.1.11)
+        /// Whether the header has a `crit` field. Any such token is rejected, because no extension is supported and an
+        /// empty or malformed `crit` is invalid. (RFC 7515, section 4.1.11)
         var hasCriticalExtensions: Bool
 
         private enum CodingKeys: CodingKey {

@@ -320,8 +320,8 @@ final class ClientConnection: ChannelInboundHandler {
         }
     }
 
-    /// Sends PINGREQ when either direction has been idle, because successful writes do not show that the server is alive.
-    /// Called about once a second.
+    /// Sends PINGREQ when either direction has been idle, because successful writes do not show that the server is
+    /// alive. Called about once a second.
     func onTick(_ now: NIODeadline) {
         guard case .accepted = self.state, let channel = self.context?.channel else { return }
         if self.pingTimeout != nil {

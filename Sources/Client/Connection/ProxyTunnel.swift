@@ -13,7 +13,8 @@ package struct HTTPProxy: Sendable {
     }
 }
 
-/// Asks a proxy for a tunnel (RFC 9110, section 9.3.6), and then leaves the pipeline. Owned by the channel's event loop.
+/// Asks a proxy for a tunnel (RFC 9110, section 9.3.6), and then leaves the pipeline. Owned by the channel's event
+/// loop.
 ///
 /// TLS, WebSocket and MQTT clients all speak first, so no bytes of the server can follow the proxy's response.
 final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {

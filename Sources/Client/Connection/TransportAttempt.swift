@@ -12,7 +12,8 @@ package protocol TransportDelegate: AnyObject {
     func onHandshakeDeadline()
 }
 
-/// Takes one socket through TCP, a proxy, TLS and the WebSocket upgrade. Owned by the event loop on which it is started.
+/// Takes one socket through TCP, a proxy, TLS and the WebSocket upgrade. Owned by the event loop on which it is
+/// started.
 ///
 /// Each layer is added only when the one below it is ready, so nothing is sent to an unverified server. An error, a
 /// closed socket, the deadline or `cancel()` ends the attempt at any stage.

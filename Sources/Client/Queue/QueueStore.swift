@@ -3,7 +3,8 @@ import NIOCore
 import NIOPosix
 import Support
 
-/// Writes the log of a queue, one batch after the other. Owned by the client's event loop, which never waits for the disk.
+/// Writes the log of a queue, one batch after the other. Owned by the client's event loop, which never waits for the
+/// disk.
 final class QueueStore {
     /// The delay before a failed write is retried, for example on a full disk.
     private static let pause = TimeAmount.seconds(1)

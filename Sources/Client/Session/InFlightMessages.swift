@@ -144,7 +144,8 @@ struct InFlightMessages {
         (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
     }
 
-    /// Identifiers in sequence have few gaps, so an entry is at or shortly before the offset that its identifier implies.
+    /// Identifiers in sequence have few gaps, so an entry is at or shortly before the offset that its identifier
+    /// implies.
     private func offset(of packetID: UInt16) -> Int? {
         guard !self.entries.isEmpty else { return nil }
         guard self.isInSequence else { return (0..<self.entries.count).first { self.entries[$0].packetID == packetID } }

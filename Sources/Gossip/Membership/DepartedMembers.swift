@@ -1,7 +1,7 @@
 internal import NIOCore
 
-/// The departed members that may return at any moment, and the schedule of their rejoin probes. A rejoin probe (`RejoinProbe`)
-/// is a ping to the member's last address.
+/// The departed members that may return at any moment, and the schedule of their rejoin probes. A rejoin probe
+/// (`RejoinProbe`) is a ping to the member's last address.
 ///
 /// A restarted node may know no other member, so the others must find it before it serves clients. They share the
 /// probing, so that the load on an address does not grow with the cluster.

@@ -3,8 +3,8 @@ internal import NIOCore
 /// An action that the core requests. The shell carries it out and makes no decisions.
 enum Directive: Equatable, Sendable {
     case send([UInt8], to: NodeAddress)
-    /// Open a stream, write the bytes, read one message, close; the outcome goes to `GossipCore.onStream` under the same
-    /// number.
+    /// Open a stream, write the bytes, read one message, close; the outcome goes to `GossipCore.onStream` under the
+    /// same number.
     case open(StreamID, to: NodeAddress, [UInt8], timeout: TimeAmount)
     /// Look a seed up; the outcome goes to `GossipCore.onResolved`.
     case resolve(seed: Int)

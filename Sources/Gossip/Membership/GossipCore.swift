@@ -34,7 +34,8 @@ internal import Support
 /// - This node stalls: a late timer postpones its probes and suspicions, and a worse `healthScore` slows its probing.
 /// - B's process crashes: the cluster layer can report that through `confirmDead`, which skips the suspicion.
 /// - B restarts: its new boot epoch marks the new run, even if B was never declared dead. If B knows no members, the
-///   others find it with rejoin probes (`DepartedMembers`). If its clock is behind, it raises its numbers (`supersede`).
+///   others find it with rejoin probes (`DepartedMembers`). If its clock is behind, it raises its numbers
+///   (`supersede`).
 /// - The network is partitioned: each side declares the other dead and keeps calling `reconnectToDead`. When a
 ///   push/pull succeeds, the accused members refute and the sides merge. Gossip has no quorum, so both sides keep
 ///   running meanwhile.
@@ -136,8 +137,8 @@ struct GossipCore: Sendable {
 
     /// The departed members that receive rejoin probes.
     var departedMembers: DepartedMembers
-    /// The members that have left, and have not returned or been removed by an operator. Unlike `departedMembers`, they do
-    /// not expire.
+    /// The members that have left, and have not returned or been removed by an operator. Unlike `departedMembers`, they
+    /// do not expire.
     var stopped: [RememberedMember] = []
     /// The rejoin probes that are awaiting a response, by sequence number.
     var rejoinProbes: [UInt32: RejoinProbe] = [:]

@@ -74,8 +74,8 @@ extension GossipCore {
 
     // MARK: This node's queries
 
-    /// Sends a query about keys to all members; the directive `queryFinished` brings the outcome. Must not be called while
-    /// another query runs.
+    /// Sends a query about keys to all members; the directive `queryFinished` brings the outcome. Must not be called
+    /// while another query runs.
     mutating func startQuery(_ operation: KeyOperation, now: NIODeadline) -> [Directive] {
         self.now = now
         precondition(self.serf.running == nil, "one query at a time")

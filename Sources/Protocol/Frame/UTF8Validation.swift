@@ -13,8 +13,8 @@ package enum UTF8Validation {
         }
     }
 
-    /// Skips printable ASCII other than refused wildcards. Returns the end of the range, or an offset within eight bytes
-    /// before the first other byte, from which the text needs full validation.
+    /// Skips printable ASCII other than refused wildcards. Returns the end of the range, or an offset within eight
+    /// bytes before the first other byte, from which the text needs full validation.
     @inline(__always)
     static func skipPlain(_ bytes: RawSpan, _ range: Range<Int>, refusesWildcards: Bool) -> Int {
         var offset = range.lowerBound

@@ -27,7 +27,8 @@ struct PacketWriter {
         .malformed(requirement, at: self.buffer.writerIndex, message)
     }
 
-    /// Throws if `count` more bytes would exceed the size limit. Call it before each field that can be long or repeated.
+    /// Throws if `count` more bytes would exceed the size limit. Call it before each field that can be long or
+    /// repeated.
     func requireRoom(for count: Int) throws(ProtocolError) {
         if self.offset - self.start + count > self.maximumSize {
             throw self.tooLarge()

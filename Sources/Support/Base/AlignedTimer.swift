@@ -1,7 +1,8 @@
 package import NIOCore
 import Synchronization
 
-/// Repeats work on an event loop at the multiples of an interval, so that the timers of an idle loop share their wake-ups.
+/// Repeats work on an event loop at the multiples of an interval, so that the timers of an idle loop share their
+/// wake-ups.
 ///
 /// Use it instead of `Task.sleep` for frequent polls: each sleep wakes several threads.
 package final class AlignedTimer: Sendable {
@@ -29,7 +30,8 @@ package final class AlignedTimer: Sendable {
         _ = self.body.withLock { $0.take() }
     }
 
-    /// The first multiple that is at least half an interval away, so that a late run is not followed by another at once.
+    /// The first multiple that is at least half an interval away, so that a late run is not followed by another at
+    /// once.
     static func deadline(after now: NIODeadline, every interval: TimeAmount, since origin: NIODeadline) -> NIODeadline {
         let count = ((now - origin).nanoseconds + interval.nanoseconds / 2) / interval.nanoseconds + 1
         return origin + interval * count

@@ -1,5 +1,5 @@
-/// Unsigned integers of variable length: seven bits in each byte, the least significant group first, and the top bit set
-/// in every byte but the last.
+/// Unsigned integers of variable length: seven bits in each byte, the least significant group first, and the top bit
+/// set in every byte but the last.
 ///
 /// Cluster links, the change log and directory records use this format. The functions are inlined, because links call
 /// them for every message.

@@ -4,7 +4,7 @@ import Synchronization
 package enum ProgramName {
     private static let name: Mutex<String> = Mutex("node")
 
-    /// It is `node` in an application that embeds the broker, which has no such commands of its own.
+    /// The command's name. It stays `node` in an application that embeds the broker, which has no such commands.
     package static var current: String { self.name.withLock { $0 } }
 
     /// Uses the last component of the path that the program was started by, if a shell would take it unquoted.

@@ -13,8 +13,8 @@ package struct TCPStatus {
     /// The shortest round trip of the last few minutes.
     package let minimumRoundTrip: TimeAmount
 
-    /// Returns nil for other transports, for a closed channel, and on systems other than Linux. Call it on the channel's
-    /// event loop.
+    /// Returns nil for other transports, for a closed channel, and on systems other than Linux. Call it on the
+    /// channel's event loop.
     package init?(of channel: any Channel) {
         #if canImport(Glibc) && _endian(little)
         guard channel.remoteAddress?.port != nil,

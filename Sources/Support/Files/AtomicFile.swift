@@ -10,7 +10,7 @@ package enum AtomicFile {
     ///
     /// - Parameter path: the file that `body` reads and replaces.
     package static func withLock(_ path: String, _ body: () throws -> Void) throws {
-        // Lock the directory, as the file itself is a new one each time.
+        // Lock the directory, because each replacement creates a new file, which would not inherit a lock.
         let directory = open(Self.directory(of: Self.resolved(path)), O_RDONLY | O_CLOEXEC)
         guard directory >= 0 else { throw TextFile.Failure.last }
         defer { close(directory) }
@@ -85,7 +85,7 @@ private struct FileAccess {
         self.init(path) { $0 & 0o777 }
     }
 
-    /// For a new file in a directory.
+    /// The access for a new file, derived from its directory's owner, group and set-group-ID bit.
     init?(newIn directory: String) {
         self.init(directory) { $0 & 0o2000 == 0 ? 0o600 : 0o640 }
     }

@@ -77,7 +77,7 @@ package enum FileContents {
     }
 }
 
-/// The system call: `FileContents` has a method of the same name.
+/// Calls the system's `read`, which `FileContents.read` shadows inside the type.
 private func platformRead(_ descriptor: Int32, _ bytes: UnsafeMutableRawPointer?, _ count: Int) -> Int {
     read(descriptor, bytes, count)
 }

@@ -26,8 +26,8 @@ package final class FileReloader: Sendable {
     /// Adds files that have just been read.
     ///
     /// - Parameters:
-    ///   - name: what they contain, for the log: "password file".
-    ///   - reload: reads all of them and applies the content atomically, or throws and changes nothing.
+    ///   - name: what the files contain, for the log, such as "password file".
+    ///   - reload: reads all the files and applies their content atomically, or throws and changes nothing.
     package func add(_ name: String, files: [String], reload: @escaping @Sendable () throws -> Void) {
         let entry = Entry(name: name, files: files, stamps: files.map(FileStamp.init), reload: reload)
         self.entries.withLock { $0.append(entry) }

@@ -16,7 +16,7 @@ struct FileStamp: Sendable, Equatable {
         let target = URL(fileURLWithPath: path).resolvingSymlinksInPath().path
         // This throws if the file is missing or inaccessible.
         guard let attributes = try? FileManager.default.attributesOfItem(atPath: target) else { return }
-        // Their types differ between systems, so compare them as text.
+        // The types of these attributes differ between systems, so compare them as text.
         self.inode = attributes[.systemFileNumber].map { "\($0)" } ?? ""
         self.size = attributes[.size].map { "\($0)" } ?? ""
         self.modified = attributes[.modificationDate] as? Date ?? .distantPast

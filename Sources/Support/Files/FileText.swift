@@ -10,7 +10,8 @@ package enum FileText {
     /// The private-use characters that represent invalid bytes.
     private static let corruption: ClosedRange<UInt32> = 0x10_F700...0x10_F7FF
 
-    /// Each invalid byte takes four bytes of text, so a large binary file is not decoded to its end.
+    /// The number of invalid bytes at which `decodeLarge` gives up. Each takes four bytes of text, so decoding a large
+    /// binary file would be expensive.
     private static let corruptBytesMax: Int = 1024 * 1024
 
     /// Decodes the bytes of a file. This never fails.
@@ -28,7 +29,7 @@ package enum FileText {
         return text
     }
 
-    /// Whether there is no sign of UTF-16 or of a byte order mark, which may also be in the middle.
+    /// Whether the bytes show no sign of UTF-16 or of a byte order mark, at the start or anywhere else.
     package static func isUnmarked(_ bytes: [UInt8]) -> Bool { !bytes.contains(0) && !bytes.contains(0xEF) }
 
     /// Returns nil if the number of invalid bytes reaches the limit.
@@ -71,7 +72,7 @@ package enum FileText {
     /// Checks that there are no invalid bytes outside comments.
     ///
     /// - Parameter hasComments: whether lines that begin with `#` are comments.
-    /// - Throws: `AccessFileError` with the number of the first such line.
+    /// - Throws: `AccessFileError` with the number of the first line that has invalid bytes.
     package static func requireIntact(_ text: String, hasComments: Bool) throws(AccessFileError) {
         guard Self.isCorrupt(text) else { return }
         for line in FileLines(text, hasComments: hasComments) where line.bytes.contains(0xF4) {

@@ -4,7 +4,7 @@ import Glibc
 import Darwin
 #endif
 
-/// Small files and lines, as text.
+/// Reads small files and single lines as text.
 package enum TextFile {
     package enum Failure: Error, CustomStringConvertible {
         case system(String)
@@ -62,7 +62,7 @@ package enum TextFile {
         }
     }
 
-    /// The system call, whose name this type also uses.
+    /// Calls the system's `read`, which this type's own `read` methods shadow.
     private static func read(_ descriptor: Int32, _ bytes: UnsafeMutableRawPointer, _ count: Int) -> Int {
         #if canImport(Glibc)
         Glibc.read(descriptor, bytes, count)

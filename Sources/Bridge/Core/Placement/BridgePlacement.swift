@@ -27,7 +27,8 @@ package struct BridgePlacement: Sendable {
     private static let holderDelay: TimeAmount = .seconds(5)
     /// How long a member that has never responded is assumed to run the bridge.
     private static let unknownPeerTimeout: TimeAmount = .seconds(3)
-    /// An unresponsive node is normally declared dead much sooner. If only its link is down, that counts as a partition.
+    /// An unresponsive node is normally declared dead much sooner. If only its link is down, that counts as a
+    /// partition.
     private static let activePeerTimeout: TimeAmount = .seconds(60)
     /// After a partition, merging the sessions normally displaces one node within this time.
     private static let duplicateTimeout: TimeAmount = .seconds(15)

@@ -3,8 +3,8 @@ import Protocol
 /// Decides when the PUBCOMP packets of incoming messages are sent. MQTT does not prescribe their order.
 ///
 /// mosquitto 2.0.11 sends a whole new window each time its oldest message is completed. A deep backlog would soon be in
-/// flight at once, which stalls mosquitto for minutes and makes it reuse identifiers. With unusually many exchanges open,
-/// the bridge therefore waits until all are released, and completes the newest first.
+/// flight at once, which stalls mosquitto for minutes and makes it reuse identifiers. With unusually many exchanges
+/// open, the bridge therefore waits until all are released, and completes the newest first.
 struct CompletionOrder {
     private static let openMax: Int = 1_024
 

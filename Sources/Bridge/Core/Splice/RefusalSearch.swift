@@ -3,8 +3,8 @@ import Support
 
 /// Identifies packets that are repeated on every connection and make the remote broker close it.
 ///
-/// After two suspicious closes, each such packet gets a trial: it is sent with nothing else in flight. One that fails is
-/// withheld. It is tried again at growing intervals, because the ACL may change or the link may have been at fault.
+/// After two suspicious closes, each such packet gets a trial: it is sent with nothing else in flight. One that fails
+/// is withheld. It is tried again at growing intervals, because the ACL may change or the link may have been at fault.
 struct RefusalSearch: Sendable {
     enum Subject: Hashable, Sendable {
         case subscription(String)

@@ -180,7 +180,8 @@ package struct Splice {
         self.finishEvent()
     }
 
-    /// At least another KiB has arrived on the socket, which TLS or WebSocket may hold until a record or frame is complete.
+    /// At least another KiB has arrived on the socket, which TLS or WebSocket may hold until a record or frame is
+    /// complete.
     ///
     /// - Returns: whether there may be new output or a new deadline.
     package mutating func onRemoteProgress(now: NIODeadline) -> Bool {

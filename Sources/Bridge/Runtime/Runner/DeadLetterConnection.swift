@@ -7,8 +7,8 @@ import Protocol
 ///
 /// The queue is a second local session. It is opened only when needed, so that a takeover does not wait for it.
 final class DeadLetterConnection {
-    /// The range of the retry delay, which applies while the session is being opened, its next page is being read, or
-    /// the disk or the outgoing queue is full. The delay grows while there is no progress.
+    /// The range of the retry delay, which applies while the dead-letter session migrates to this shard, its next page
+    /// is being read, or the disk or the outgoing queue is full. The delay grows while there is no progress.
     private static let pauses: ClosedRange<TimeAmount> = TimeAmount.milliseconds(20)...TimeAmount.seconds(1)
 
     private let name: String

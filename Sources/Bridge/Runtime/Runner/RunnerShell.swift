@@ -321,8 +321,8 @@ final class RunnerShell {
         )
     }
 
-    /// Fetches the remote broker's retained messages again once the outgoing backlog has drained. Until then, those on
-    /// outgoing topics are ignored.
+    /// Fetches the remote broker's retained messages again once the outgoing backlog is small enough to compare them
+    /// with the local ones. The earlier fetch ignored those on outgoing topics.
     private func refreshAfterBacklog(_ local: LocalConnection) {
         self.refreshTimer?.cancel()
         self.refreshTimer = self.after(.seconds(1)) {
