@@ -1,7 +1,8 @@
 import Protocol
 
-/// Retained messages join the end of a bridge's queue, even while it is parked. Live messages never wait for them: the
-/// store is read when a message is queued, so an older value cannot follow a newer one.
+/// Retained messages join the end of a bridge's queue, even while its connection is parked (has a window of 0). Live
+/// messages never wait for them: the store is read when a message is queued, so an older value cannot follow a newer
+/// one.
 extension BridgeQueue {
     /// Queues the next retained messages. The position is stored with them, so a restart continues from there.
     func queueRetained(through connection: Connection) {
@@ -60,7 +61,8 @@ extension BridgeQueue {
         self.session.mayBeReplaying = true
     }
 
-    /// Retained messages wait in the store for as long as they would be dropped or could displace the backlog.
+    /// Whether a subscription's retained messages can be queued now. They wait in the store for as long as they would
+    /// be dropped or could displace the backlog.
     private func isReady(_ replay: RetainedDelivery, _ connection: Connection) -> Bool {
         guard let policy = self.bridge.policy else { return false }
         guard replay.options.qos > 0 else { return connection.acceptsMessages }

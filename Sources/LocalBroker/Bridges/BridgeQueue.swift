@@ -7,7 +7,8 @@ import Support
 struct BridgeQueue {
     /// A queue without storage is a single buffer, which cannot exceed 4 GiB including its unused parts.
     private static let unstoredBytesMax: Int = 1 << 30
-    /// The limit while forwarding if the configured size is 0, and for what accumulates during a migration.
+    /// The queue's limit while forwarding if the configured size is 0. It also limits the messages that accumulate
+    /// during a migration.
     static let transientBytes: Int = 64 << 20
     /// Multiples of `queueMemoryBytes`: enough for several full windows while a read is pending, and for bursts.
     private static let residentFactor: Int = 16
@@ -31,14 +32,16 @@ struct BridgeQueue {
 
     // MARK: Sizes
 
-    /// An orphaned session has no limit, so a node that lacks the setting never trims the queue.
+    /// The queue's size limit. An orphaned session gets the largest possible one, so that a node without the bridge's
+    /// settings never trims the queue.
     var bytesMax: Int {
         let largest: Int = self.shard.shared.storage == nil ? Self.unstoredBytesMax : BrokerConfiguration.bytesMax
         guard let bytes = self.bridge.policy?.queueBytes else { return largest }
         return bytes == 0 ? Self.transientBytes : min(bytes, largest)
     }
 
-    /// A queue that is larger than a new limit keeps its size until it has drained, so that a typo deletes nothing.
+    /// The limit that applies now. A queue that is larger than a new limit keeps its size until it has drained, so that
+    /// a typo deletes nothing.
     private func capacity() -> Int {
         let (limit, bytes): (Int, Int) = (self.bytesMax, self.session.state.queue.byteCount)
         guard self.session.phase == .present else { return max(limit, bytes) }
@@ -49,7 +52,7 @@ struct BridgeQueue {
     /// How much larger than a client's session this one may be when it arrives in memory.
     var extraImageBytes: Int { 2 * min(self.bytesMax, Self.unstoredBytesMax) }
 
-    /// The tail is read when waiting messages take less than half of this.
+    /// The tail is read when the waiting messages use less than half of this memory.
     var residentBytes: Int { self.shard.shared.configuration.queueMemoryBytes * Self.residentFactor }
 
     /// The tail begins when waiting messages take this much memory.
@@ -58,7 +61,8 @@ struct BridgeQueue {
         return self.shard.shared.configuration.queueMemoryBytes * Self.forwardingFactor
     }
 
-    /// The oldest messages must be read to be dropped, so pages grow until that keeps up with the publishers.
+    /// The size of the next read from the tail. The oldest messages must be read to be dropped, so pages grow until
+    /// dropping keeps up with the publishers.
     var pageBytes: Int {
         let excess: Int =
             self.bridge.policy?.dropsOldest == true ? self.session.state.queue.byteCount - self.capacity() : 0
@@ -71,7 +75,7 @@ struct BridgeQueue {
         return policy.maximumAgeSeconds != nil || (policy.dropsOldest && bytes > self.bytesMax / 2)
     }
 
-    /// Memory pressure stops the growth of a queue that is not on disk, but never shortens it.
+    /// Whether memory pressure stops the growth of a queue that is not on disk. Such a queue is never shortened.
     var lacksMemory: Bool {
         self.shard.limits.memoryLevel > 0 && self.session.state.queue.byteCount >= self.shard.limits.queuedBytesMax
             && (self.shard.shared.storage == nil || !self.shard.shared.configuration.showsStorage)
@@ -79,11 +83,12 @@ struct BridgeQueue {
 
     // MARK: Adding
 
-    /// Takes a live or retained message.
+    /// Queues or sends a live or retained message, as the bridge's policy requires.
     ///
     /// - Parameters:
     ///   - subscribed: the highest QoS of the matching subscriptions.
-    ///   - isReplayed: it comes from the retained store. A replay waits for storage, so a full disk drops nothing.
+    ///   - isReplayed: the message comes from the retained store. A replay waits for storage, so a full disk drops
+    ///     nothing.
     @inline(never)
     func deliver(
         _ message: MessageView,
@@ -173,7 +178,7 @@ struct BridgeQueue {
     @inline(never)
     func makeRoom(for message: MessageView) -> Bool {
         if self.dropToFit(message) { return true }
-        // A message that exceeds the whole queue would be missed again forever.
+        // A message larger than the whole queue is not recorded as missed, because it would be dropped again forever.
         if MessageRecord.size(of: message) + MessageID.size <= self.bytesMax {
             MissedRetained(queue: self).add(message)
         }
@@ -205,7 +210,7 @@ struct BridgeQueue {
         return false
     }
 
-    /// Drops what the policy no longer allows, as far as it is in memory.
+    /// Drops the messages in memory that the policy no longer allows.
     func trim() {
         guard let policy = self.bridge.policy else { return }
         if policy.maximumAgeSeconds != nil { self.expired.discardOldest() }

@@ -55,8 +55,8 @@ final class BridgeSession {
 
     var mayHaveSentWaiting: Bool { self.possiblySent > 0 }
 
-    /// Whether the waiting QoS 2 message that is being discarded needs a PUBREL. Without one, the remote could mistake a
-    /// later message with the same identifier for a duplicate.
+    /// Whether the waiting QoS 2 message that is being discarded needs a PUBREL. Without one, the remote could mistake
+    /// a later message with the same identifier for a duplicate.
     func needsRelease() -> Bool {
         guard self.possiblySent > 0, !self.holdsDeadLetters else { return false }
         self.possiblySent -= 1
@@ -76,7 +76,8 @@ extension Session {
     @inline(__always)
     var isQueuingUnacknowledged: Bool { self.isBridge && self.bridge?.isQueuingUnacknowledged == true }
 
-    /// Marks the routes of a bridge's session. Neither storage nor a `SessionImage` has that option.
+    /// Sets the `isBridge` option in the routes of a bridge's session. Neither storage nor a `SessionImage` has that
+    /// option.
     func marked(_ operations: [RouteOperation]) -> [RouteOperation] {
         guard self.isBridge else { return operations }
         return operations.map { (operation: RouteOperation) -> RouteOperation in

@@ -1,7 +1,8 @@
 import NIOCore
 package import Protocol
 
-/// Moves messages between a bridge's outgoing queue and its dead-letter queue. `self` is the link to the latter.
+/// Moves messages between a bridge's outgoing queue and its dead-letter queue. `self` is the connection to the
+/// dead-letter queue.
 ///
 /// Both sessions are on one shard, whose journal stores the new entry together with the removal of the old one.
 extension BridgeSessionConnection {
@@ -32,7 +33,8 @@ extension BridgeSessionConnection {
         return isDone
     }
 
-    /// Bypasses the channel, which would put the removal of the message into a later transaction.
+    /// Applies an acknowledgement directly. Sending it through the channel would put the removal of the message into a
+    /// later transaction.
     private func apply(_ ack: Ack) {
         var packet: ByteBuffer = ByteBuffer()
         ShortPackets.write(ack.kind, packetID: ack.packetID, reason: ack.reason, version: .v5, into: &packet)
@@ -68,7 +70,7 @@ extension BridgeSessionConnection {
         return count
     }
 
-    /// Nil while the session is migrating or being merged.
+    /// The session's queue; nil while the session is migrating or being merged.
     private var settledQueue: BridgeQueue? {
         guard let session, session.phase == .present, session.cutover == nil, session.sink == nil, !session.isMerging
         else { return nil }

@@ -14,7 +14,8 @@ extension BridgeSessionConnection {
         self.connection.pump()
     }
 
-    /// The bridge is subscribing at the remote broker. It marks the retained messages that follow with a topic alias.
+    /// Starts a comparison, because the bridge is subscribing at the remote broker. The bridge marks the retained
+    /// messages that follow with a topic alias.
     package func expectRemoteRetained() {
         guard let queue else { return }
         queue.bridge.remoteRetained = RemoteRetained(queue)
@@ -28,7 +29,8 @@ extension BridgeSessionConnection {
         MissedRetained(queue: queue).resendImported()
     }
 
-    /// Whether the messages since `expectRemoteRetained` show that the remote broker has kept what it was sent before.
+    /// Whether the messages since `expectRemoteRetained` show that the remote broker still has the retained messages
+    /// that it was sent before.
     package var hasRemoteKeptRetained: Bool { self.queue?.bridge.remoteRetained?.hasLocalTopics ?? false }
 
     /// The remote broker has received the oldest retained messages that were sent at QoS 0.
@@ -51,7 +53,7 @@ extension Connection {
         self.session.flatMap { BridgeQueue($0, shard: self.shard) }?.isSuperseded(message) ?? false
     }
 
-    /// Acknowledges a remote broker's retained message without publishing it, if `RemoteRetained` says so.
+    /// Acknowledges a remote broker's retained message without publishing it, unless `RemoteRetained` admits it.
     ///
     /// - Returns: whether to publish the message.
     func admitRemoteRetained(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) -> Bool {

@@ -9,12 +9,12 @@ package final class BridgeSessionConnection {
     /// The largest window. Merging two copies of a session assumes that no more messages than this were in flight.
     package static let windowMax: Int = 1_024
 
-    /// The bridge's end. Closing it leaves the session offline.
+    /// The bridge's end of the connection. Closing it leaves the session offline.
     package let channel: any Channel
     let connection: Connection
 
     var shard: Shard { self.connection.shard }
-    /// Nil before CONNACK and after the end.
+    /// Nil before CONNACK and after the connection has closed.
     var session: Session? { self.connection.session }
     var queue: BridgeQueue? { self.session.flatMap { BridgeQueue($0, shard: self.shard) } }
 
@@ -122,7 +122,8 @@ extension Connection {
         self.shard.attach(self, Shard.SessionRequest(clientID: clientID, isCleanStart: false, expirySeconds: .max))
     }
 
-    /// Handles what would disconnect a client. The remote would resend such a message forever.
+    /// Handles retained and oversized messages, which could disconnect an ordinary client. After a disconnect, the
+    /// remote broker would resend such a message forever.
     ///
     /// - Returns: false if the message was refused.
     func admitFromBridge(_ message: inout MessageView, _ packet: PublishedPacket) -> Bool {

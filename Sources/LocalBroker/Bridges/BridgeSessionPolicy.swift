@@ -22,7 +22,7 @@ package struct BridgeSessionPolicy: Hashable, Sendable {
     package var maximumAgeSeconds: Int?
     /// Whether messages get the subscription's QoS even if they were published with a lower one.
     package var upgradesQoS: Bool
-    /// Empty unless a rule has exceptions, which subscriptions cannot express.
+    /// The outgoing rules. Empty unless one of them has exceptions, which subscriptions cannot express.
     package var rules: [Rule] = []
     /// Whether some topics are forwarded in both directions.
     package var isTwoWay: Bool = false

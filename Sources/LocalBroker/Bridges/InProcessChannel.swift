@@ -1,7 +1,8 @@
 package import NIOCore
 import Synchronization
 
-/// One end of a byte stream between two pipelines on the same event loop. It replaces a socket pair, without system calls.
+/// One end of a byte stream between two pipelines on the same event loop. It replaces a socket pair, without system
+/// calls.
 ///
 /// - Flushed bytes reach the peer in a later task of the loop, never during the flush. Flushes that precede that task
 ///   are combined into one read.
@@ -14,7 +15,7 @@ package final class InProcessChannel: Channel, Sendable {
     package let closeFuture: EventLoopFuture<Void>
     package let allocator: ByteBufferAllocator = ByteBufferAllocator()
 
-    /// Atomic because `Channel` allows any thread to read these two.
+    /// `activeFlag` and `writableFlag` are atomic because `Channel` allows any thread to read them.
     let activeFlag: Atomic<Bool> = Atomic(false)
     let writableFlag: Atomic<Bool> = Atomic(true)
 

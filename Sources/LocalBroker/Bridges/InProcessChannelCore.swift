@@ -10,7 +10,7 @@ final class InProcessChannelCore: ChannelCore {
 
     let closePromise: EventLoopPromise<Void>
     private let eventLoop: any EventLoop
-    /// Both are nil after the close, which breaks the reference cycles.
+    /// `channel` and `peer` are nil after the close, which breaks the reference cycles.
     private var channel: InProcessChannel?
     private var peer: InProcessChannelCore?
 
@@ -101,7 +101,7 @@ final class InProcessChannelCore: ChannelCore {
         self.scheduleDelivery()
     }
 
-    /// Goes through the pipeline, where a handler may hold the request back.
+    /// Requests a read if `autoRead` is on. The request goes through the pipeline, where a handler may delay it.
     private func readIfAutomatic() {
         guard self.isAutoRead, !self.isReadPending, let channel: InProcessChannel = self.channel, channel.isActive
         else { return }

@@ -9,7 +9,7 @@ import Protocol
 /// | `$bridge/missed/STAMP` | The remote may lack values with this timestamp or a later one. |
 /// | `$bridge/missed/deleted/TOPIC` | It may lack this deletion, which the retained store forgets after a while. |
 /// | `$bridge/missed/imported` | Imported values wait until those of the remote, which may be newer, have been read. |
-/// | `$bridge/missed/will/TOPIC` | The remote was sent a will that may be false. The topic's value follows a merge or repair. |
+/// | `$bridge/missed/will/TOPIC` | The remote got a possibly false will. The topic's value follows a merge or repair. |
 struct MissedRetained {
     struct Change {
         let stamp: UInt64
@@ -26,7 +26,7 @@ struct MissedRetained {
     }
 
     struct Summary {
-        /// Only the lower bound is stored.
+        /// The timestamps of the missed values. Only the lower bound is stored.
         var stamps: ClosedRange<UInt64>?
         var deletions: Int = 0
     }
@@ -49,7 +49,7 @@ struct MissedRetained {
         if message.retain { self.add(Change(message)) }
     }
 
-    /// Leaves the session's queue alone, which the caller may be modifying.
+    /// Records a missed change. It does not access the session's queue, which the caller may be modifying.
     func add(_ change: Change) {
         guard change.stamp != 0, !self.queue.bridge.holdsDeadLetters else { return }
         var summary: Summary = self.summary
@@ -99,13 +99,15 @@ struct MissedRetained {
         shard.shared.routes.apply(change.operations)
     }
 
-    /// A retained will is forwarded although its client may still be connected on the other side of a network partition.
+    /// A retained will is forwarded although its client may still be connected on the other side of a network
+    /// partition.
     func addPresumedWill(_ will: MessageView) {
         guard will.retain, self.queue.session.state.subscriptions.count < Self.deletionsMax else { return }
         self.addMarker(Self.willPrefix + will.topic)
     }
 
-    /// The session has been merged with its copy from the other side, which may have sent these topics' values earlier.
+    /// Corrects all marked wills after a merge. The copy from the other side of the partition may have sent these
+    /// topics' values earlier.
     func correctPresumedWills() {
         let markers = self.queue.session.state.subscriptions.keys.map(\.bytes).filter {
             $0.starts(with: Self.willPrefix)
@@ -113,7 +115,8 @@ struct MissedRetained {
         self.correctPresumedWills(on: markers.map { Array($0.dropFirst(Self.willPrefix.count)) })
     }
 
-    /// A marker stays while the store still has the will, because a repair may replace that while the bridge is disconnected.
+    /// Resends the current values of those topics that have a will marker. A marker stays while the store still has the
+    /// will, because a repair may replace the will while the bridge is disconnected.
     func correctPresumedWills(on topics: [[UInt8]]) {
         let (shard, session) = (self.queue.shard, self.queue.session)
         let marked = topics.filter { session.state.subscriptions[FilterKey(Self.willPrefix + $0)] != nil }
@@ -170,7 +173,7 @@ struct MissedRetained {
         return summary
     }
 
-    /// Returns whether the marker is new. It matches nothing, and so needs no route.
+    /// Adds a marker, and returns whether it is new. A marker matches no topic, and so needs no route.
     @discardableResult
     private func addMarker(_ filter: [UInt8]) -> Bool {
         let session: Session = self.queue.session

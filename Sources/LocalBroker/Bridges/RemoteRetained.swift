@@ -3,17 +3,19 @@
 /// A value that is unchanged is not published again. Neither is one that would replace a local change which the remote
 /// broker has yet to receive: the two brokers would end up with each other's value.
 struct RemoteRetained {
-    /// Expiry times are forwarded as whole seconds, and are delayed by the link.
+    /// How far two equal expiry times may appear to differ, because they are forwarded as whole seconds and delayed by
+    /// the link.
     private static let expiryToleranceMilliseconds: UInt64 = 10_000
 
     /// Whether the unsent local changes are known by topic. If not, every local value of an outgoing topic prevails.
     let isExact: Bool
-    /// The remote broker has a value for a topic that was last published here, so it has not lost its retained messages.
+    /// The remote broker has a value for a topic that was last published here, so it has not lost its retained
+    /// messages.
     private(set) var hasLocalTopics: Bool = false
     private let outgoingFilters: [[UInt8]]
     /// Hashes of the topics with queued changes.
     private var queuedTopics: Set<UInt64> = []
-    /// Later changes may reach the remote broker after the SUBSCRIBE.
+    /// Local changes from this timestamp on may reach the remote broker after the SUBSCRIBE.
     private let firstUnsentStamp: UInt64
 
     init(_ queue: BridgeQueue) {

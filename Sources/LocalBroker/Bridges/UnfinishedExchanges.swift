@@ -5,7 +5,8 @@ import Protocol
 ///
 /// Storage does not record that a message was sent. After a restart or failover, the whole first window counts.
 package struct UnfinishedExchanges: Sendable {
-    /// Oldest first. If the window reaches into storage, this includes further identifiers.
+    /// The messages' packet identifiers, oldest first. If the window extends into the queue's tail, the list also has
+    /// identifiers that may not be in use.
     package var packetIDs: [UInt16] = []
     /// Sent messages may have been dropped or have expired, so the remote may still hold their identifiers.
     package var hasDropped: Bool = false
@@ -35,7 +36,8 @@ extension UnfinishedExchanges {
         if remaining > 0, log.tail.count > 0 { self.addTail(of: log, window: window) }
     }
 
-    /// Identifiers are consecutive, except that a failover skips some. Counting from both ends covers one such gap.
+    /// Adds the identifiers that the start of the tail may have. They are consecutive, except that a failover skips
+    /// some. Counting from both ends covers one such gap.
     private mutating func addTail(of log: SessionQueue, window: Int) {
         let cycle: Int = Int(UInt16.max)
         // The most entries that `SessionQueue` has in flight, including finished ones.

@@ -7,9 +7,9 @@ struct UnstoredBacklog {
     static let stepBytes: Int = 256 << 10
     static let highBytes: Int = 2 << 20
     static let bytesMax: Int = 48 << 20
-    /// What the journal needs for a message besides its record.
+    /// The memory that the journal needs for a message in addition to its record.
     static let overheadBytes: Int = 200
-    /// A failing disk must not hold up publishers for longer.
+    /// How long publishers are slowed down without any progress, so that a failing disk cannot block them.
     static let timeout: TimeAmount = .seconds(5)
 
     private var requested: Int = 0

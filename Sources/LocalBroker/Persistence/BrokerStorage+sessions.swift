@@ -305,7 +305,8 @@ extension BrokerStorage {
             let heldSeconds: UInt32 = loading?.session.state.provisional?.willPostponedSeconds ?? 0
             let postponement: UInt64 = UInt64(heldSeconds) * 1000
             if loading?.wasProvisional == true { stored.dueAt -= min(stored.dueAt, postponement) }
-            // An overdue will must migrate with its session, as a promoted replica publishes none without proof of death.
+            // An overdue will must migrate with its session, as a promoted replica publishes none without proof of
+            // death.
             if heldSeconds > 0, isPromoted { stored.dueAt = max(stored.dueAt, nowMilliseconds) }
             stored.dueAt = (wasConnected ? latest : min(stored.dueAt, latest)) + postponement
             guard loading != nil, stored.dueAt > nowMilliseconds, let will = StoredWill(stored) else {

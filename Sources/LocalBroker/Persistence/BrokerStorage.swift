@@ -448,8 +448,8 @@ struct BrokerStorage: Sendable {
     ///
     /// - Parameter loop: provides the writer's clock and timer, unless the writer gets a thread of its own.
     func run(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
-        // Only a data directory gets a thread. A replica may be promoted when file descriptors are scarce, and NIO traps
-        // if it cannot create an event loop.
+        // Only a data directory gets a thread. A replica may be promoted when file descriptors are scarce, and NIO
+        // traps if it cannot create an event loop.
         guard self.writer.space != nil else { return await self.writeAndClose(mailboxes, on: loop) }
         await StorageThread.run { await self.writeAndClose(mailboxes, on: $0) }
     }

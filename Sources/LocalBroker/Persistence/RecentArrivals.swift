@@ -4,8 +4,8 @@ import Synchronization
 /// Numbers the stored messages of sessions that arrive from other nodes. A value without IO or clock.
 ///
 /// Sessions migrate separately, each with a copy of its messages. Giving the copies the same number makes the storage
-/// hold them once. Numbers must increase within a queue, so a message that earlier sessions did not have takes one between
-/// theirs: the low six bits of a number are its shard, and the values that no shard uses are free.
+/// hold them once. Numbers must increase within a queue, so a message that earlier sessions did not have takes one
+/// between theirs: the low six bits of a number are its shard, and the values that no shard uses are free.
 struct RecentArrivals: Sendable {
     /// Identifies a record. It has 128 bits and a key that is secret to the process, so collisions cannot be provoked.
     struct Digest: Hashable, Sendable {

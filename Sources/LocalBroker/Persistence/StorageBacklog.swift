@@ -59,8 +59,8 @@ struct StorageBacklog: Sendable {
 
     /// Removes and returns the oldest changes that fit; nil if there are none.
     ///
-    /// - Parameter maySplit: whether part of a transaction may be released. If the node stops before the rest is stored,
-    ///   the sender retransmits that part too.
+    /// - Parameter maySplit: whether part of a transaction may be released. If the node stops before the rest is
+    ///   stored, the sender retransmits that part too.
     mutating func release(available: inout Int, maySplit: Bool) -> StorageSubmission? {
         var released = StorageSubmission(entries: [])
         let unitCount = self.units.count

@@ -8,8 +8,8 @@ import Synchronization
 package protocol StorageReplication: Sendable {
     /// The storage has written a batch.
     ///
-    /// - Parameter replicated: must be called once for each batch, in order, on any thread. Pass true if the replicas have
-    ///   the batch or are no longer awaited, and false if no replica has it and it must not be acknowledged. The
+    /// - Parameter replicated: must be called once for each batch, in order, on any thread. Pass true if the replicas
+    ///   have the batch or are no longer awaited, and false if no replica has it and it must not be acknowledged. The
     ///   broker's shutdown waits for the last call.
     func onWritten(_ batch: StoredBatch, replicated: @escaping @Sendable (Bool) -> Void) async
 
@@ -77,8 +77,8 @@ extension Broker {
         return storage.writer.lastBatch ?? storage.lastBatch
     }
 
-    /// The batch that replica nodes compare with theirs. A backup lacks wills and receipts, so it counts as older than a
-    /// replica of the same batch.
+    /// The batch that replica nodes compare with theirs. A backup lacks wills and receipts, so it counts as older than
+    /// a replica of the same batch.
     package var announcedBatch: UInt64 {
         self.storage?.host.membership.isRestored == true ? max(1, self.lastStoredBatch) - 1 : self.lastStoredBatch
     }
@@ -119,8 +119,8 @@ extension Broker {
         return done.futureResult
     }
 
-    /// Calls `done` on the link loop when the link shard's changes so far are written, without waiting for replicas. It is
-    /// not called if the write fails, or if the node has no replicas.
+    /// Calls `done` on the link loop when the link shard's changes so far are written, without waiting for replicas. It
+    /// is not called if the write fails, or if the node has no replicas.
     package func whenWrittenLocally(_ done: @escaping () -> Void) {
         guard self.storage?.host.writer.hasReplicas == true, !self.linkShard.isStopping else { return }
         let bound: NIOLoopBound<() -> Void> = NIOLoopBound(done, eventLoop: self.linkLoop)

@@ -15,8 +15,8 @@ import Synchronization
 /// 4. `PendingChanges` combines the changes by key, so that a deletion cancels an insertion that is not written yet.
 ///    The `WriteDelay`, if one is configured, keeps them there for longer.
 /// 5. The task writes them as one *batch*, in one transaction. `StorageSync` decides whether the write is durable.
-/// 6. `ReplicationFeed` passes the batch to the replicas, if there are any. The task can begin the next write before they have
-///    confirmed it.
+/// 6. `ReplicationFeed` passes the batch to the replicas, if there are any. The task can begin the next write before
+///    they have confirmed it.
 /// 7. The batch's tickets are reported to their shards.
 ///
 /// Between two writes, the `StorageReader` serves reads. A read therefore sees the changes submitted before it.
@@ -146,7 +146,8 @@ final class StorageWriter: Sendable {
         }
     }
 
-    /// Stores a setting of a data directory together with the next changes, without causing a write. It replaces the previous one.
+    /// Stores a setting of a data directory together with the next changes, without causing a write. It replaces the
+    /// previous one.
     func includeInNextWrite(_ setting: Stored.Setting) {
         if self.space != nil { self.includedSetting.withLock { $0 = setting } }
     }
@@ -163,8 +164,8 @@ final class StorageWriter: Sendable {
 
     /// Counts the stored deliveries. Must be called before anything is written.
     ///
-    /// - Parameter orphans: sessions that do not exist. Their deliveries are deleted in the background, so their numbers
-    ///   must not be reused.
+    /// - Parameter orphans: sessions that do not exist. Their deliveries are deleted in the background, so their
+    ///   numbers must not be reused.
     func onLoaded(_ deliveries: MessageCounts, orphans: Set<UInt64>) {
         self.pending.withLock { $0.onLoaded(deliveries, orphans: orphans) }
     }

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or clock.
+/// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or
+/// clock.
 struct WriteDelay: Sendable {
     /// The longest delay allowed. A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may
     /// use up 2 s of that.

@@ -3,8 +3,8 @@ import Synchronization
 
 /// Wakes the storage writer's task on request or at a deadline.
 ///
-/// There is at most one timer, and only an earlier one replaces it. The writer may therefore wake early, and must set its
-/// next deadline each time.
+/// There is at most one timer, and only an earlier one replaces it. The writer may therefore wake early, and must set
+/// its next deadline each time.
 final class WriterAlarm: Sendable {
     private struct Timer {
         var deadline: NIODeadline

@@ -2,8 +2,8 @@ import DunlinClusterTypes
 import NIOCore
 import Protocol
 
-/// Puts the messages of one `ReplayRound` in order: those of all nodes by time, then the live ones that have waited, with
-/// each topic's retained value in its place.
+/// Puts the messages of one `ReplayRound` in order: those of all nodes by time, then the live ones that have waited,
+/// with each topic's retained value in its place.
 struct ReplayAssembly {
     private struct Item {
         /// When the message was accepted, on the broker's clock.

@@ -2,8 +2,8 @@ import NIOCore
 
 /// The messages that one node has accepted recently, in pages of whole entries. A value without I/O or clock.
 ///
-/// An entry is the length of its `MessageRecord` (u32), its time on that node's clock (u64), the hash of its publisher's
-/// client ID (u64), all little-endian, and the record.
+/// An entry is the length of its `MessageRecord` (u32), its time on that node's clock (u64), the hash of its
+/// publisher's client ID (u64), all little-endian, and the record.
 package struct ReplayBuffer: Sendable {
     private struct Page: Sendable {
         var position: Int

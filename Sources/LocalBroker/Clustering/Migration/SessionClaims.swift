@@ -251,8 +251,8 @@ extension Broker {
         arrived.session.cutover?.takesUnmarkedAfter = self.linkShard.delivery.lastFanOut
     }
 
-    /// Calls `done` on the link loop, after the messages of earlier `addResidual` calls have been posted to their sessions'
-    /// shards. They arrive there before any message that is published later.
+    /// Calls `done` on the link loop, after the messages of earlier `addResidual` calls have been posted to their
+    /// sessions' shards. They arrive there before any message that is published later.
     package func afterAdded(_ done: @escaping @Sendable () -> Void) {
         self.shared.mailboxes[Shard.linkShard].post(.command { _ in done() })
     }

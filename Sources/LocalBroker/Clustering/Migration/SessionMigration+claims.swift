@@ -216,8 +216,8 @@ extension SessionMigration {
 
     // MARK: Duplicate sessions
 
-    /// Compares the local session with another node's session for the same client, and returns a claim for the other one
-    /// if the local one is newer. The client stays connected during the merge; other claims wait.
+    /// Compares the local session with another node's session for the same client, and returns a claim for the other
+    /// one if the local one is newer. The client stays connected during the merge; other claims wait.
     func mergeDecision(
         _ clientID: ClientID,
         _ location: SessionShardMap.Location,

@@ -29,8 +29,8 @@ extension SessionMigration {
         return ArrivingSession(session, cutover, shard: self.shard)
     }
 
-    /// Stores a share group's message that is not part of a migrating session's state. The other node has no copy of it,
-    /// so it is stored as an outbox segment, which only a later process or a promoted replica loads and reassigns.
+    /// Stores a share group's message that is not part of a migrating session's state. The other node has no copy of
+    /// it, so it is stored as an outbox segment, which only a later process or a promoted replica loads and reassigns.
     func protectShare(_ message: MessageView, _ share: UInt16, of session: Session, _ cutover: MigrationCutover) {
         let outbox = OutboxStorage(on: self.shard)
         guard outbox.isDurable, let filter: [UInt8] = session.state.shares.filter(share) else { return }

@@ -19,8 +19,8 @@ extension SessionMigration {
         }
     }
 
-    /// Moves the messages of a `ResidualQueue` that was loaded from storage to the client's loaded session, and deletes the
-    /// residual queue in the same write.
+    /// Moves the messages of a `ResidualQueue` that was loaded from storage to the client's loaded session, and deletes
+    /// the residual queue in the same write.
     func fold(_ residualQueue: LoadedSession) {
         // A residual queue of another user belongs to a session that has ended.
         if let session = self.shard.sessions[residualQueue.clientID],

@@ -205,8 +205,8 @@ extension SessionMigration {
         )
     }
 
-    /// Deletes the messages of `storeOutsideQueue` when the migration ends. Either the destination has them, or they join the
-    /// session's queue.
+    /// Deletes the messages of `storeOutsideQueue` when the migration ends. Either the destination has them, or they
+    /// join the session's queue.
     private func forgetStoredOutsideQueue(_ session: Session, _ cutover: MigrationCutover) {
         for message in exchange(&cutover.storedOutsideQueue, with: []).sorted() {
             self.shard.store(.delete(.delivery(session: session.state.storedNumber, message: message)))

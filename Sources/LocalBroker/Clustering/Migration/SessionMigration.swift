@@ -3,8 +3,8 @@ import Protocol
 
 /// Carries out one shard's part in migrating sessions between nodes. `MigrationCore` describes the protocol.
 ///
-/// The state of a migration is in its session's `MigrationCutover`, so this is a value that the shard creates on demand and
-/// never stores. The reference to the shard is strong: a pending callback keeps the shard alive.
+/// The state of a migration is in its session's `MigrationCutover`, so this is a value that the shard creates on demand
+/// and never stores. The reference to the shard is strong: a pending callback keeps the shard alive.
 ///
 /// Confined to the shard's event loop.
 struct SessionMigration {

@@ -8,8 +8,8 @@ package typealias PeerSlot = UInt32
 /// Routing treats a peer as one more subscriber. The messages of a tick are passed to the link together, already in its
 /// wire format.
 ///
-/// Fields used for every message are exempt from the exclusivity check, as those of `Shard` are: only the record encoder
-/// runs while one of them is being changed.
+/// Fields used for every message are exempt from the exclusivity check, as those of `Shard` are: only the record
+/// encoder runs while one of them is being changed.
 package final class PeerOutlet {
     /// The peer's name. It changes if another node takes the peer's place.
     package var name: String

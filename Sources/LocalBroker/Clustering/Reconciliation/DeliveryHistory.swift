@@ -3,8 +3,8 @@ import Protocol
 /// The deliveries that a client has acknowledged, and the progress of storing them.
 ///
 /// An acknowledgement stays true at every node, so histories merge by union, and forgetting any part of one can only
-/// cause duplicates. In storage, a history is the union of its `DeliveryHistoryRow`s. Only the last row is open to changes, until
-/// all rows are rewritten.
+/// cause duplicates. In storage, a history is the union of its `DeliveryHistoryRow`s. Only the last row is open to
+/// changes, until all rows are rewritten.
 struct DeliveryHistory: Sendable {
     private static let rowRunsMax: Int = 64
     /// The open row is written with every batch, so it is closed while it is still small.

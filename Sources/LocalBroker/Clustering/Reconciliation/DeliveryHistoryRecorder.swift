@@ -38,7 +38,8 @@ final class DeliveryHistoryRecorder {
 
     // MARK: Recording
 
-    /// Records an acknowledgement before the queue processes it. PUBCOMP counts too, as recording may begin after PUBREC.
+    /// Records an acknowledgement before the queue processes it. PUBCOMP counts too, as recording may begin after
+    /// PUBREC.
     func onAcknowledgement(_ kind: AckKind, _ packetID: UInt16, of session: Session) {
         guard self.shared.isEnabled.load(ordering: .relaxed) else {
             session.state.ledger = nil

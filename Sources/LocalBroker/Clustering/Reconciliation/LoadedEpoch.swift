@@ -20,8 +20,8 @@ enum LoadedEpoch {
         HybridTimestamp(rawValue: epoch).counter == Self.estimateCounter
     }
 
-    /// Replaces the mark of a provisional session that a client has resumed. Until the client disconnects, nothing else in
-    /// storage shows that this copy is newer than its original.
+    /// Replaces the mark of a provisional session that a client has resumed. Until the client disconnects, nothing else
+    /// in storage shows that this copy is newer than its original.
     static func setting(_ epoch: UInt64, session number: UInt64, client: ClientID) -> Stored.Setting {
         let hash: UInt64 = client.withBytes { StableHash.hash($0) }
         return Stored.Setting(name: ProvisionalSession.settingName(ofSession: number), value: "\(epoch) \(hash)")

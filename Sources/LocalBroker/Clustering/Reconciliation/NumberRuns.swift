@@ -64,8 +64,8 @@ struct NumberRuns: Equatable, Sendable {
         return parts + [start...run.upperBound]
     }
 
-    /// Forgets the middle half of each stream if there are too many runs. The oldest numbers are those in a stale replica
-    /// and the newest are those in a backlog, so both ends are more useful.
+    /// Forgets the middle half of each stream if there are too many runs. The oldest numbers are those in a stale
+    /// replica and the newest are those in a backlog, so both ends are more useful.
     ///
     /// - Returns: whether any numbers were forgotten.
     @discardableResult

@@ -14,7 +14,8 @@ final class PagedMerge {
         let done: (_ isMerged: Bool) -> Void
     }
 
-    /// How long a page waits for the scan of a deep tail. The ledger removes the duplicates that the scan did not reach.
+    /// How long a page waits for the scan of a deep tail. The ledger removes the duplicates that the scan did not
+    /// reach.
     private static let scanTimeMax: TimeAmount = .seconds(1)
 
     private let shard: Shard

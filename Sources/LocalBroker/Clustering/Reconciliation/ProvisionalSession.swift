@@ -2,8 +2,8 @@ import NIOCore
 
 /// Marks a session that was recovered from the replica of an unreachable node, and that no client has resumed since.
 ///
-/// The original may still be in use behind a network partition. A provisional session therefore yields to any other copy,
-/// and postpones its will.
+/// The original may still be in use behind a network partition. A provisional session therefore yields to any other
+/// copy, and postpones its will.
 final class ProvisionalSession: Sendable {
     static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.

@@ -186,8 +186,8 @@ struct QueueMerge {
         return gaps >= 0 && gaps <= (mayHaveShrunk ? 0 : Self.gapsMax)
     }
 
-    /// Lets a message keep its packet identifier, if that cannot collide. The client then recognizes a message that it has
-    /// received, and needs no PUBREL for one that it has not.
+    /// Lets a message keep its packet identifier, if that cannot collide. The client then recognizes a message that it
+    /// has received, and needs no PUBREL for one that it has not.
     private mutating func carry(_ packetID: UInt16, into own: inout SessionState) -> Bool {
         assert(packetID != 0, "only an identifier that the client may hold is carried")
         guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.queue.lastPacketID),

@@ -59,8 +59,8 @@ struct RecentAcknowledgements: Sendable {
 }
 
 extension Shard {
-    /// Remembers an acknowledgement before the queue processes it. In a healthy cluster, this runs for every message to a
-    /// persistent session.
+    /// Remembers an acknowledgement before the queue processes it. In a healthy cluster, this runs for every message to
+    /// a persistent session.
     @inline(__always)
     func rememberAcknowledgement(_ kind: AckKind, _ packetID: UInt16, of session: Session) {
         guard kind == .pubAck || kind == .pubRec, let entry = session.state.queue.entryAwaiting(kind, packetID) else {

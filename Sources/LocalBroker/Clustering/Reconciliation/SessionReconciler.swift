@@ -2,8 +2,8 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Maintains the ledgers and provisional sessions of one shard, so that copies of a session can be merged after a failure
-/// or network partition.
+/// Maintains the ledgers and provisional sessions of one shard, so that copies of a session can be merged after a
+/// failure or network partition.
 ///
 /// Owned by the shard's event loop.
 final class SessionReconciler {
@@ -62,7 +62,8 @@ final class SessionReconciler {
         if isEmpty || IdentifierRange(containing: start) != last { session.state.queue.lastPacketID = start }
     }
 
-    /// A migration was rolled back. The destination may have served the client anyway, even in a cluster without storage.
+    /// A migration was rolled back. The destination may have served the client anyway, even in a cluster without
+    /// storage.
     func onTakenBack(_ session: Session) {
         if !session.isBridge, session.state.subscribesExactlyOnce { session.state.queue.staysInRange = true }
         guard session.state.queue.staysInRange else { return }
@@ -120,8 +121,8 @@ final class SessionReconciler {
         if session.state.provisional.take() != nil { session.state.hasResumeMark = true }
     }
 
-    /// Drops the ledgers that are no longer needed. That takes two sweeps in a row in a healthy cluster, and every message
-    /// that was queued at the first must be finished.
+    /// Drops the ledgers that are no longer needed. That takes two sweeps in a row in a healthy cluster, and every
+    /// message that was queued at the first must be finished.
     func sweep(isHealthy: Bool) {
         for session in self.shard.sessions.values where session.state.ledger != nil {
             if !isHealthy || session.phase != .present || session.sink != nil {
@@ -260,8 +261,8 @@ final class SessionReconciler {
         }
     }
 
-    /// Gives the adopted sessions of ended processes the rank of originals. Otherwise a copy from this node's replica could
-    /// win a later merge, although it lacks the messages that were published here in the meantime.
+    /// Gives the adopted sessions of ended processes the rank of originals. Otherwise a copy from this node's replica
+    /// could win a later merge, although it lacks the messages that were published here in the meantime.
     func rankAdoptedSessions(except running: Set<UInt64>) {
         for session in self.shard.sessions.values
         where session.state.epoch == ProvisionalSession.epoch && session.phase == .present && !session.isMerging {

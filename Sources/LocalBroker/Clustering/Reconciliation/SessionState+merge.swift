@@ -6,7 +6,8 @@ extension SessionState {
     /// Adds the subscriptions, ledger and history of an older copy.
     ///
     /// - Parameter tail: the deliveries of this session that are only in storage.
-    /// - Returns: the other copy's messages that are neither queued here nor acknowledged. They belong after this queue.
+    /// - Returns: the other copy's messages that are neither queued here nor acknowledged. They belong after this
+    ///   queue.
     mutating func merge(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> SessionQueue
     {
         self.addSubscriptions(of: other)
@@ -23,7 +24,8 @@ extension SessionState {
         return messages
     }
 
-    /// Takes over the packet identifiers that the client may hold although the other copy has no message in flight with them.
+    /// Takes over the packet identifiers that the client may hold although the other copy has no message in flight with
+    /// them.
     mutating func addHeldIdentifiers(of other: SessionState) {
         self.owedReleases.formUnion(other.owedReleases)
         self.carriedIdentifiers.formUnion(other.carriedIdentifiers)

@@ -11,7 +11,7 @@ package struct VirtualClient: Codable, Hashable, Sendable {
         }
     }
 
-    /// Longer client IDs and user names are cut, which bounds the size of a list of clients.
+    /// Longer client IDs and user names are truncated, which bounds the size of a list of clients.
     private static let nameLengthMax: Int = 128
 
     /// Identifies the connection within its process.
@@ -19,7 +19,7 @@ package struct VirtualClient: Codable, Hashable, Sendable {
     package var endpoint: Endpoint
     package var id: String
     package var user: String?
-    /// The number of subscriptions, and the age of the connection, at the time of the description.
+    /// The number of subscriptions, and the age of the connection, when this value was created.
     package var subscriptions: Int = 0
     package var connectedMilliseconds: Int = 0
 

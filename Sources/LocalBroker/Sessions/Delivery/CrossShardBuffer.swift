@@ -4,7 +4,8 @@ import Protocol
 /// Messages for the receivers of another shard, collected during a tick and posted at its end.
 ///
 /// ```
-/// record length u32, receiver count u32, publisher's connection u64, receivers: { slot u32, options and share u32, subscription identifier u32 }, record
+/// record length u32, receiver count u32, publisher's connection u64,
+/// receivers: { slot u32, options and share u32, subscription identifier u32 }, record
 /// ```
 /// Integers are in the machine's byte order, because the buffer never leaves the process.
 struct CrossShardBuffer {

@@ -4,8 +4,8 @@ import Synchronization
 
 /// Redirects messages that were queued for a node whose sessions have since migrated or failed over.
 extension Delivery {
-    /// Routes the messages again, marked so that only the node's former sessions accept them. These sessions have ledgers,
-    /// which remove duplicates.
+    /// Routes the messages again, marked so that only the node's former sessions accept them. These sessions have
+    /// ledgers, which remove duplicates.
     ///
     /// - Parameter peers: the peers that may receive them; nil for all.
     func redirect(_ records: ByteBuffer, _ redirection: Redirection, through peers: Set<PeerSlot>?) {

@@ -36,7 +36,8 @@ extension Delivery {
                 return
             }
         }
-        // All shards share the retained store, so a later connection's value can overtake a will that is between shards.
+        // All shards share the retained store, so a later connection's value can overtake a will that is between
+        // shards.
         if message.id.isWill, session.replaySerial != 0, self.shard.wills.drops(message.id, asOf: session.replaySerial)
         {
             return

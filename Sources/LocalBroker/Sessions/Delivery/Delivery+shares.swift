@@ -162,7 +162,8 @@ extension Delivery {
         self.remoteShares.append((receiver, group))
     }
 
-    /// A value of `CrossShardBuffer.Receiver.share`: the member's node is unreachable, and was chosen because there is no other.
+    /// A value of `CrossShardBuffer.Receiver.share`: the member's node is unreachable, and was chosen because there is
+    /// no other.
     private static let shareOfUnreachable: UInt16 = 1
 
     /// Sends the current message to the peers that were chosen for groups, one copy each. That copy names the groups,

@@ -5,9 +5,9 @@ import Synchronization
 /// Routes messages from their publishers to their receivers: connections, session queues, other shards and peers.
 ///
 /// Each shard has one `Delivery`. The publisher's shard matches the topic in the routing table, which all shards share.
-/// A *route* leads to a session, a peer or a share group. A *receiver* (`CrossShardBuffer.Receiver`) is a session or peer
-/// together with the QoS and options that apply to it. Only a session's own shard may touch the session, so a message
-/// for another shard is posted to it together with its receivers, and is not matched again there.
+/// A *route* leads to a session, a peer or a share group. A *receiver* (`CrossShardBuffer.Receiver`) is a session or
+/// peer together with the QoS and options that apply to it. Only a session's own shard may touch the session, so a
+/// message for another shard is posted to it together with its receivers, and is not matched again there.
 ///
 /// ```text
 /// publish: assign an identity, retain, match the topic
@@ -59,7 +59,8 @@ final class Delivery {
 
     @exclusivity(unchecked) var matches = RouteMatches()
     var receivers: [CrossShardBuffer.Receiver] = []
-    /// Further subscription identifiers of the receivers: linked lists, see `CrossShardBuffer.Receiver.furtherIdentifiers`.
+    /// Further subscription identifiers of the receivers: linked lists, see
+    /// `CrossShardBuffer.Receiver.furtherIdentifiers`.
     var joinedIdentifiers: [(identifier: UInt32, next: UInt32)] = []
     /// The peers that get the message for one of their group members, each with the group's number.
     @exclusivity(unchecked) var remoteShares: [(receiver: CrossShardBuffer.Receiver, group: UInt32)] = []

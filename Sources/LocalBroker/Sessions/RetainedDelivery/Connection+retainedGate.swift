@@ -87,7 +87,8 @@ extension Connection {
         guard !gate.isEmpty || self.isClosed(gate, session) else { return false }
         let countMax: Int = self.shard.configuration.maximumQueuedMessages
         let bytesMax: Int = self.shard.limits.queuedBytesMax
-        // Half of each limit, so that the queue has room for the held messages when they are released.
+        // The gate holds at most half of each limit, so that the queue has room for the messages when they are
+        // released.
         guard gate.reliableCount < countMax / 2, gate.byteCount + message.payload.count < bytesMax / 2 else {
             gate.hasOverflowed = true
             self.whileReplaying { self.releaseMessages(of: gate, to: session) }

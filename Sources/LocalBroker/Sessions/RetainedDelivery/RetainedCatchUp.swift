@@ -22,10 +22,10 @@ final class RetainedCatchUp {
     /// A subscriber's state for one topic.
     private enum Progress {
         case winner
-        /// The winner came as a repair of the store while the subscriber was connected, and it has had no message since.
-        /// An offline session gets the message itself, from a backlog or a merge.
+        /// The winning value came as a repair of the store while the subscriber was connected, and the subscriber has
+        /// had no message since. An offline session gets the original message instead, from a backlog or a merge.
         case missedRepair
-        /// Its last message had an older value. The winner may follow in its queue.
+        /// The subscriber's last message had an older value. The winning value may follow in its queue.
         case olderValue
     }
 
@@ -46,12 +46,12 @@ final class RetainedCatchUp {
     private static let memoryTime: TimeAmount = .seconds(10)
     /// How long a queue that never empties may delay the winner.
     private static let queueTimeMax: TimeAmount = .seconds(60)
-    /// How long a peer's outbox may delay it. The peer may be keeping those messages for another node.
+    /// How long a peer's outbox may delay the winner. The peer may be keeping those messages for another node.
     private static let backlogTimeMax: TimeAmount = .seconds(3)
     /// How long the store may take to catch up with a delivered value. Peers repair it after three heartbeats.
     private static let storeTimeMax: TimeAmount = .seconds(4)
     private static let deliveriesMax: Int = 100_000
-    /// How many values a ledger remembers, so that their original messages are skipped.
+    /// How many resent values a ledger remembers, so that their original messages are skipped.
     private static let restatedMax: Int = 4_096
     private static let unstoredBytesMax: Int = 4 << 20
     private static let subscriptionIdentifierProperty: UInt8 = 0x0B
@@ -82,9 +82,10 @@ final class RetainedCatchUp {
 
     /// A topic's value was set by a repair, or by a message that not all of its subscribers receive.
     ///
-    /// - Parameter heldPayloadHash: if the value is a will that may be false, a hash of the payload that subscribers still have.
+    /// - Parameter heldPayloadHash: if the value is a will that may be false, a hash of the payload that subscribers
+    ///   still have.
     func onRepaired(_ value: MessageView, heldPayloadHash: UInt64? = nil) {
-        // A will concerns its client, even without subscribers.
+        // A will goes to every shard even without subscribers, because its client may have to be disconnected.
         var shards: Set<Int> = PublicationTime.of(value) == nil ? [] : Set(0..<self.shard.shared.shardCount)
         self.forEachRoute(to: value.topic) { shards.insert(Int($0.subscriber.shard)) }
         guard !shards.isEmpty else { return }
@@ -114,7 +115,8 @@ final class RetainedCatchUp {
         }
         for queue in bridges { MissedRetained(queue: queue).correctPresumedWills(on: [name]) }
         if self.deliveryCount >= Self.deliveriesMax, self.topics[name] == nil {
-            // There is no room to wait for a backlog. The pointer does not leave the closure.
+            // No more deliveries can be recorded, so the value is sent at once instead of waiting for a backlog. The
+            // pointer does not leave the closure.
             let topic = Topic(winner: stamp, isRepaired: true)
             let isWill: Bool = name.withUnsafeBytes { self.send($0, topic, to: Set(clients)) }
             self.shard.flushes.flushOverdue()
@@ -148,7 +150,8 @@ final class RetainedCatchUp {
         self.record(message, for: session.clientID, isCertain: isCertain)
     }
 
-    /// A session sends a queued message with a timestamp. Without a ledger, it was recorded when it was queued.
+    /// Records that a session is sending a queued message with a timestamp. If the session has no ledger, the message
+    /// was already recorded when it was queued.
     func onSent(_ message: MessageView, to client: ClientID, hasLedger: Bool) {
         if !hasLedger {
             // A migrated session can bring a value that reaches this node's store only later.
@@ -190,7 +193,8 @@ final class RetainedCatchUp {
         if isWinner { self.removeOutdated(name, of: client) } else { self.outdated[client, default: []].insert(name) }
     }
 
-    /// Returns the record that the store would keep for a delivered message, or nothing if it must not adopt it.
+    /// Returns the record that the store would keep for a delivered message, or an empty array if the store must not
+    /// adopt the message.
     private func recordToAdopt(_ message: MessageView) -> [UInt8] {
         // Releases up to 0.5.0 also gave a timestamp to an ordinary message that was queued for a share group.
         guard message.retain else { return [] }
@@ -430,7 +434,8 @@ extension Shard {
 }
 
 extension MessageID {
-    /// A retained value has no identity of its own. The payload counts because two nodes can assign the same timestamp.
+    /// Derives an identity for a retained value, which has none of its own. The payload is included because two nodes
+    /// can assign the same timestamp.
     init(restating value: MessageView) {
         let content: UInt64 = StableHash.combine(StableHash.hash(value.topic), StableHash.hash(value.payload))
         self.init(stream: UInt64.max - 2, sequence: StableHash.combine(content, value.stamp))

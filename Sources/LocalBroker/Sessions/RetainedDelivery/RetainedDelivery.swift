@@ -2,9 +2,10 @@ import Protocol
 
 /// The pending retained messages of a new subscription. They are sent in chunks, as fast as the client reads them.
 struct RetainedDelivery: Sendable {
-    /// Messages looked up at a time.
+    /// How many messages one lookup returns at most.
     static let chunkCount = 64
-    /// Lookups at a time: a filter may pass over many messages without a match, and other clients must not wait.
+    /// The limit on lookups per tick. A filter may skip many messages without a match, and other clients must not wait
+    /// for that.
     static let chunksPerTick = 16
 
     var filter: [UInt8]
@@ -13,11 +14,12 @@ struct RetainedDelivery: Sendable {
     var cursor = RetainedCursor.start
     /// Storage records that messages are still to be sent.
     var isStored = false
-    /// Selects the messages that a bridge has missed. It is not stored, so a replay that is interrupted sends all.
+    /// Selects the messages that a bridge has missed. The range is not stored, so an interrupted replay sends all
+    /// messages.
     var stamps: ClosedRange<UInt64>?
-    /// It selects only imported values. This is not stored.
+    /// Selects only imported values. This flag is not stored.
     var isOnlyImported: Bool = false
-    /// The topics whose values a failover replay has delivered. They are not stored.
+    /// The topics whose values a failover replay has already delivered. This set is not stored.
     var skippedTopics: Set<[UInt8]> = []
 }
 
@@ -73,7 +75,8 @@ extension Connection {
 }
 
 extension Shard {
-    /// Up to two chunks wait in a queue, and must leave room for live messages even if its limit is low.
+    /// The number of messages per chunk. Up to two chunks wait in a queue, and must leave room for live messages even
+    /// if its limit is low.
     var retainedChunkCount: Int {
         max(1, min(RetainedDelivery.chunkCount, self.configuration.maximumQueuedMessages / 8))
     }
@@ -117,7 +120,8 @@ extension Shard {
         // A chunk with `$SYS` topics joins two stores, and is not in topic order.
         let connection = SystemTopics.isPrefix(of: replay.filter) ? nil : connection
         let roomMin = min(0, (connection?.pacer.room ?? 0) - SendPacer.windowMin)
-        // This may interrupt a publish, whose other receivers must not get what is cached for these messages.
+        // This call may interrupt a publish, whose other receivers must not get the encodings cached for these
+        // messages.
         defer { self.delivery.beginMessage() }
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
         session.replaySerial = self.shared.wills.serial

@@ -4,16 +4,16 @@ import Synchronization
 
 /// Holds a connection's live messages until its retained messages have been sent. Owned by the shard's event loop.
 ///
-/// It holds only messages that would be lost with the connection anyway. The others must be in the session's queue, which
-/// is stored and migrates: see `Shard.queueRetained`.
+/// It holds only messages that would be lost with the connection anyway. The others must be in the session's queue,
+/// which is stored and migrates: see `Shard.queueRetained`.
 final class RetainedGate {
     /// Subscriptions that may match live messages already, although SUBACK is still waiting for storage or peers.
     struct Pending {
         let change: SubscriptionChange
         let routes: RouteVisibility
-        /// A live message for one of them is being held.
+        /// A live message for one of the subscriptions is being held.
         var holdsMessages: Bool = false
-        /// Their retained messages have been queued, so the queue must wait for SUBACK.
+        /// The subscriptions' retained messages have been queued, so the queue must wait for SUBACK.
         var pausesQueue: Bool = false
 
         func matches(_ message: MessageView) -> Bool {
@@ -32,7 +32,7 @@ final class RetainedGate {
     var pending: [Pending] = []
     /// The value of `ReceiverProgress.messages` by which all queued retained messages have been sent.
     var opensAt: UInt64 = 0
-    /// The limit was reached, so live messages pass for the rest of the replay instead of being dropped.
+    /// The gate is full, so for the rest of the replay live messages pass instead of being dropped.
     var hasOverflowed: Bool = false
     /// Set if the client's permissions have changed while messages were held.
     var filter: ReadFilter?
@@ -97,7 +97,7 @@ final class RetainedGate {
         let messages: SessionQueue = self.messages
         messages.withBytes(of: messages.entry(position)) { record in
             guard var update = MessageRecord.read(record), update.stamp < stored.stamp else { return body(stored) }
-            // The update itself follows, and must not be taken for a duplicate.
+            // The held update is sent again later, so this copy has no identity that would make that one a duplicate.
             update.id = .absent
             if !update.payload.isEmpty { body(update) }
         }

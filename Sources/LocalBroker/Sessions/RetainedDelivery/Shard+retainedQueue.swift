@@ -1,8 +1,8 @@
 import NIOCore
 import Protocol
 
-/// The retained messages that were queued ahead of live ones. The session's queue may exceed its limits by this much, so
-/// that they displace no live message.
+/// The retained messages that were queued ahead of live ones. The session's queue may exceed its limits by this much,
+/// so that they displace no live message.
 struct RetainedCredit: Sendable {
     var bytes: Int = 0
     var count: Int32 = 0
@@ -10,8 +10,8 @@ struct RetainedCredit: Sendable {
     var isExhausted: Bool = false
 }
 
-/// Limits the memory and time that a shard spends on queuing retained messages ahead of live ones. One publish can cause
-/// this for thousands of sessions, faster than the memory governor reacts.
+/// Limits the memory and time that a shard spends on queuing retained messages ahead of live ones. One publish can
+/// cause this for thousands of sessions, faster than the memory governor reacts.
 struct RetainedQueueBudget {
     private static let bytesPerSecond: Int = 64 * 1024 * 1024
     /// The work for one message or lookup, expressed in bytes.
@@ -66,7 +66,8 @@ extension Shard {
         }
     }
 
-    /// The credit does not survive a restart or migration, so it leaves half of each limit to live messages.
+    /// Adds a chunk to the session's credit, if it fits. The credit does not survive a restart or migration, so it is
+    /// capped at half of each queue limit to leave room for live messages.
     private func takeCredit(count: Int, bytes: Int, for session: Session) -> Bool {
         let totalCount: Int = Int(session.state.retainedCredit.count) + count
         let totalBytes: Int = session.state.retainedCredit.bytes + bytes

@@ -8,19 +8,19 @@ struct LoadedSession: Sendable {
 
     var clientID: ClientID
     var state: SessionState
-    /// By the broker's clock.
+    /// When the client disconnected, by the broker's clock.
     var disconnectedAt: UInt64
-    /// The client was connected when that process ended.
+    /// The client was connected when the earlier process ended.
     let wasConnected: Bool
     /// The will whose Will Delay Interval is running, and when it is due.
     var will: (StoredWill, dueAt: UInt64)?
     /// Nil if the session has no QoS 2 subscription, belongs to a bridge, or was stored by release 0.3.0.
     private(set) var identifiers: StoredIdentifiers?
-    /// How many more QoS 2 messages may have been sent, and within how many messages they lie.
+    /// How many more QoS 2 messages may have been sent (`count`), and how far along the queue they can be (`reach`).
     private var possiblySent: (count: Int, reach: Int) = (0, 0)
     /// The last QoS 2 message that may have been sent.
     private var sentThrough: UInt64 = 0
-    /// Memory that its messages take so far.
+    /// The memory that the loaded messages use so far.
     private var memory = 0
     /// The last message of the tail that the client is known to have received; 0 for none.
     private(set) var receivedThrough: UInt64 = 0
@@ -63,7 +63,7 @@ struct LoadedSession: Sendable {
         )
     }
 
-    /// Call this between its subscriptions and its messages.
+    /// Adds the stored identifiers. Call this after adding the subscriptions, and before adding the messages.
     ///
     /// - Parameter windowMax: assumed for a member of a share group whose identifiers are not stored.
     mutating func add(_ identifiers: StoredIdentifiers?, windowMax: Int) {
@@ -73,7 +73,7 @@ struct LoadedSession: Sendable {
         self.possiblySent = (count, count + max(count, Self.extraInFlightMax))
     }
 
-    /// Call this after its messages.
+    /// Marks the messages that may have been sent. Call this after adding all messages.
     ///
     /// - Returns: identifiers to store, so that the next load does not mistake later messages for sent ones.
     mutating func finishQueue() -> StoredIdentifiers? {

@@ -1,9 +1,9 @@
 import Synchronization
 
-/// QoS 2 messages of a client that has gone, which its session has not released and some peers have not confirmed.
+/// Tracks the QoS 2 messages of a disconnected client that await PUBREL and that some peers have not confirmed.
 ///
-/// It moves with the session. If the client sends such a message again, it must not be acknowledged before the peers
-/// have it.
+/// This object moves with the session. If the client retransmits such a message, the message must not be acknowledged
+/// before the peers have it.
 final class OpenReceipts: Sendable {
     private struct State {
         var count: Int
@@ -30,7 +30,7 @@ final class OpenReceipts: Sendable {
         for body in waiting { body(areConfirmed) }
     }
 
-    /// Calls `body`, on any loop, when no wait is left. It is told whether the peers have all messages.
+    /// Calls `body`, on any loop, when all waits have ended. Its argument is whether the peers have all messages.
     func whenDone(_ body: @escaping @Sendable (_ areConfirmed: Bool) -> Void) {
         let areConfirmed: Bool? = self.state.withLock { state in
             guard state.count > 0 else { return state.areConfirmed }

@@ -42,14 +42,15 @@ struct PublisherReceipts {
         case .different: break
         }
         self.removeReceipt(packet.packetID)
-        // The publisher has lost its state, so nothing that it sent to a failed node will come again.
+        // The publisher has lost its state, so it will not retransmit anything that it sent to a failed node.
         self.session.state.failedPrimary?.endRepetition()
         return false
     }
 
     @inline(never)
     func onRelease(_ packetID: UInt16) {
-        // A remote broker retransmits everything first, whereas a client may do so later, after a timeout.
+        // Only a bridge drops its unresumed receipts. A remote broker retransmits everything first, whereas a client
+        // may do so later, after a timeout.
         if self.session.state.fingerprints?.onRelease(packetID) == true, self.session.isBridge {
             for stale in self.session.state.fingerprints?.unresumed ?? [] {
                 self.session.state.fingerprints?.remove(stale)
@@ -84,7 +85,8 @@ struct PublisherReceipts {
 
     // MARK: Storage
 
-    /// Call it before the journal is submitted, so that a receipt is never stored without its fingerprint.
+    /// Stores the changed fingerprints. Call it before the journal is submitted, so that a receipt is never stored
+    /// without its fingerprint.
     func storeChanges() {
         self.session.hasUnstoredFingerprints = false
         for group in self.session.state.fingerprints?.takeChangedGroups() ?? [] { self.store(group) }
@@ -123,7 +125,7 @@ struct PublisherReceipts {
 }
 
 extension FailedPrimary.Message {
-    /// After a failover, such an entry takes the place of the receipt.
+    /// Whether this entry serves as the receipt for the packet identifier, as it does after a failover.
     fileprivate func isReceipt(for packetID: UInt16) -> Bool {
         self.packetID == packetID && self.isReplicated && !self.isRetransmitted
     }

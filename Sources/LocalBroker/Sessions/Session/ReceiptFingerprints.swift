@@ -4,20 +4,21 @@ import NIOCore
 /// Identifies the QoS 2 messages that a publisher has not released, so that a new message is not mistaken for a
 /// retransmission.
 ///
-/// A *receipt* records the packet identifier of a message from PUBLISH until PUBREL. MQTT-4.3.3-10 treats every PUBLISH with
-/// that identifier as a retransmission, which assumes that the publisher remembers its unfinished exchanges. Many do not:
-/// they number from 1 on each connection or after a reboot. A bridge's remote broker can also finish an exchange with
-/// another copy of the session. Each receipt therefore has a *fingerprint*, a hash of the topic and payload, and a message
-/// with another fingerprint replaces the receipt.
+/// A *receipt* records the packet identifier of a message from PUBLISH until PUBREL. MQTT-4.3.3-10 treats every PUBLISH
+/// with that identifier as a retransmission, which assumes that the publisher remembers its unfinished exchanges. Many
+/// do not: they number from 1 on each connection or after a reboot. A bridge's remote broker can also finish an
+/// exchange with another copy of the session. Each receipt therefore has a *fingerprint*, a hash of the topic and
+/// payload, and a message with another fingerprint replaces the receipt.
 ///
-/// The DUP flag cannot decide this. MQTT.js and some brokers omit it from retransmissions, and a new message has it if its
-/// first transmission went elsewhere. `PublisherReceipts` consults it only where fingerprints are inconclusive.
+/// The DUP flag cannot identify a retransmission. MQTT.js and some brokers omit it from retransmissions, and a new
+/// message has it if its first transmission went elsewhere. `PublisherReceipts` consults it only where fingerprints are
+/// inconclusive.
 struct ReceiptFingerprints: Sendable {
     enum Match: Equatable {
         case unknown
         case same
-        /// The content is the same, but the exchange belongs to an earlier connection and the publisher has moved on without
-        /// resuming it.
+        /// The content is the same, but the exchange belongs to an earlier connection and the publisher has moved on
+        /// without resuming it.
         case abandoned
         /// The identifier has been reused.
         case different
@@ -80,8 +81,8 @@ struct ReceiptFingerprints: Sendable {
         return match
     }
 
-    /// Returns true for the first new message of this connection. Retransmissions precede new messages, so the exchanges
-    /// that are still unresumed are then unlikely to continue.
+    /// Returns true for the first new message of this connection. Retransmissions precede new messages, so the
+    /// exchanges that are still unresumed are then unlikely to continue.
     mutating func onRelease(_ packetID: UInt16) -> Bool {
         guard self.remove(packetID), packetID == self.firstNewID else { return false }
         self.hasMovedOn = true

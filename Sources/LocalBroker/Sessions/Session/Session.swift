@@ -4,7 +4,7 @@ import Protocol
 /// A client's subscription.
 struct HeldSubscription: Sendable, Equatable {
     var options: SubscriptionOptions
-    /// [MQTT-3.3.4-3]; 0 for none.
+    /// The subscription identifier; 0 for none. [MQTT-3.3.4-3]
     var identifier: UInt32
 }
 
@@ -30,13 +30,13 @@ struct SessionState: Sendable {
     var suspendedShares: Set<FilterKey> = []
     /// The packet identifiers of the client's QoS 2 messages that await PUBREL.
     var received = PacketIDSet()
-    /// Those of `received` whose messages the peers may lack, such as the ones that an earlier process received.
+    /// The identifiers in `received` whose messages the peers may lack, such as those that an earlier process received.
     var unconfirmed = PacketIDSet()
     /// Packet identifiers that a merged copy of the session had in use. Until the client gets PUBREL for one, it would
     /// drop a new message with that identifier as a duplicate.
     var owedReleases = PacketIDSet()
-    /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent them.
-    /// Any that remain when the queue is empty become `owedReleases`.
+    /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent
+    /// them. Any that remain when the queue is empty become `owedReleases`.
     var carriedIdentifiers = PacketIDSet()
     /// The peers' confirmations that were outstanding when the client disconnected; nil if there were none.
     var openReceipts: OpenReceipts?
@@ -44,13 +44,13 @@ struct SessionState: Sendable {
     var isConfirmationStored = false
     /// How many seconds the session outlives its connection; `UInt32.max` if it never expires. [MQTT-3.1.2-23]
     var expirySeconds: UInt32 = 0
-    /// The number under which it is stored; 0 if it is not.
+    /// The number under which the session is stored; 0 if it is not stored.
     var storedNumber: UInt64 = 0
-    /// The number of its last message whose storing was deferred.
+    /// The number of the session's last message whose storing was deferred.
     var lastDeferred: UInt64 = 0
     /// Nil unless the session was recovered from the replica of a failed node.
     var failedPrimary: FailedPrimary?
-    /// Valid only on this node.
+    /// Since when each subscription has received the peers' QoS 2 messages. Valid only on this node.
     var subscriptionStarts = SubscriptionStarts()
     /// Orders the client's connections across all nodes: each later one has a higher epoch.
     var epoch: UInt64 = 0
@@ -58,10 +58,12 @@ struct SessionState: Sendable {
     var offlineDeadlines: OfflineDeadlines?
     /// Nil unless another node may have a second copy of the session.
     var ledger: SessionLedger?
-    /// Can outlast the ledger, and is then used only for merging.
+    /// The deliveries that the client has acknowledged. The history can outlast the ledger, and is then used only for
+    /// merging.
     var history: DeliveryHistory?
     var provisional: ProvisionalSession?
-    /// It was provisional until the present connection resumed it, so its epoch is stored (`LoadedEpoch.setting`).
+    /// The session was provisional until the current connection resumed it, so its epoch is stored
+    /// (`LoadedEpoch.setting`).
     var hasResumeMark: Bool = false
     /// See `ImportMark`; 0 for none.
     var importMark: UInt64 = 0
@@ -75,27 +77,27 @@ struct SessionState: Sendable {
 /// A client's session. Owned by the event loop of the shard that holds it.
 final class Session {
     enum Phase {
-        /// Its state is in transit from another shard or node. Messages are queued, and the connection waits for
-        /// CONNACK.
+        /// The session's state is in transit from another shard or node. Messages are queued, and the connection waits
+        /// for CONNACK.
         case arriving
-        /// Its state is complete. CONNACK waits until the will is stored and replicated, and earlier wills are
-        /// delivered.
+        /// The session's state is complete. CONNACK waits until the will is stored and replicated, and earlier wills
+        /// are delivered.
         case joining
         case present
-        /// It is ending, or moving to another shard or node. Messages are queued and move with it.
+        /// The session is ending, or moving to another shard or node. Messages are queued and move with it.
         case departing
     }
 
     // The fields that every delivery uses, kept close together. See `Connection`.
 
     var phase: Phase
-    /// It is the local session of one of this cluster's bridges.
+    /// Whether this is the local session of one of this cluster's bridges.
     let isBridge: Bool
     /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
     /// needs no exclusivity check, because every access is a single load or store.
     @exclusivity(unchecked) var mayBeReplaying: Bool = true
-    /// Whether the connection subscribes to topics of `--failover-replay`, and the last message of the current stream that
-    /// it was given. Every access is a single load or store.
+    /// Whether the connection subscribes to topics of `--failover-replay`, and the last message of the current stream
+    /// that it was given. Every access is a single load or store.
     @exclusivity(unchecked) var followsReplay: Bool = false
     @exclusivity(unchecked) var lastDelivered: MessageID = .absent
     /// The client's connection; nil while it is offline. Every access is a single load or store.
@@ -106,8 +108,8 @@ final class Session {
     /// How many QoS 1 and 2 messages may be in flight to the client.
     var window = 0
     @exclusivity(unchecked) var readable = ReadableTopics.unknown
-    /// The position of its newest entry in the shard's `RecentAcknowledgements`, or 0. Every access is a single load or
-    /// store.
+    /// The position of the session's newest entry in the shard's `RecentAcknowledgements`, or 0. Every access is a
+    /// single load or store.
     @exclusivity(unchecked) var lastAcknowledgement: UInt64 = 0
     /// Needs no exclusivity check, because its methods touch nothing else.
     @exclusivity(unchecked) var roundTrip: RoundTripEstimate = RoundTripEstimate()
@@ -136,7 +138,7 @@ final class Session {
     var willDue = NIODeadline.distantFuture
     var endDue = NIODeadline.distantFuture
     var timerReach = TimerReach()
-    /// Routes have referred to its slot, so a delivery may still be in transit after they are removed.
+    /// Routes have referred to the session's slot, so a delivery may still be in transit after they are removed.
     @exclusivity(unchecked) var wasSubscribed = false
     /// The hash of the client ID, by which other nodes identify the client as a publisher.
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
@@ -144,45 +146,47 @@ final class Session {
     var cutover: MigrationCutover?
     /// Receives a queue in pages while its claim is open.
     var sink: PageSink?
-    /// Called once if a client of this node asks for it while it migrates to another node.
+    /// Called once if a client of this node asks for the session while it is migrating to another node.
     var onWanted: (() -> Void)?
-    /// It came from another node and is not stored here yet.
+    /// The session came from another node and is not stored here yet.
     var isUnstored = false
-    /// It has just received its stored number, so storage has no messages of it yet.
+    /// The session has just received its stored number, so none of its messages are stored yet.
     var isNumberedOnArrival: Bool = false
     /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
     var replicaAwaitedUntil = NIODeadline.distantPast
-    /// Until then, the node that it has migrated from may still have it on disk.
+    /// Until this time, the node that the session has migrated from may still have it on disk.
     var sourceSyncedAt: NIODeadline = .distantPast
     /// Another copy of the session is being claimed from another node, to be merged into this one.
     var isMerging = false
-    /// Set from the arrival of that other session until the two are merged.
+    /// Set from the arrival of another copy of the session until the two copies are merged.
     var heldRedirections: HeldRedirections?
     var origin: SessionOrigin = .created
-    /// A copy from another node was merged into it, so that copy had not ended.
+    /// A copy from another node was merged into the session, which shows that the copy had not ended.
     var hasMergedCopy: Bool = false
-    /// `BusyMemberWatch` polls this member, and has not yet told `JobDispatcher` of its latest job.
+    /// `isWatchedMember` is set while `BusyMemberWatch` polls this member. `hasUnofferedJobs` is set until the watch
+    /// has told `JobDispatcher` of the member's latest job.
     var isWatchedMember: Bool = false
     var hasUnofferedJobs: Bool = false
     /// How much of the oldest messages `QueueFullPolicy.dropOldest` has yet to drop.
     var displacement: (count: Int, bytes: Int) = (0, 0)
     /// When `ExpiredMessages` may search the queue again; `distantFuture` during a search.
     var nextExpirySearch: NIODeadline = .distantPast
-    /// The queue is known to have had expiring messages at that search. After a restart, a search is only a precaution.
+    /// The queue is known to have had expiring messages at the last search. After a restart, a search is only a
+    /// precaution.
     var expectsExpired: Bool = false
     /// The session only represents the application as a publisher, and has no slot.
     var isApplication = false
-    /// Its slot may be given to another session.
+    /// The session's slot may be given to another session.
     var isSlotFree = false
     /// Requests for the session that wait because it is busy, for example arriving or merging.
     var heldShardTransfers: [ShardTransferRequest] = []
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
     var deliveriesInFlight: Set<MessageID> = []
-    /// Maintained by `QueuedIdentities`.
+    /// The identities of recently queued messages, maintained by `QueuedIdentities`.
     var queuedIDs = NumberRuns()
-    /// How much of the shard's budget for histories it uses.
+    /// How much of the shard's budget for histories the session uses.
     var historyWeight: Int = 0
-    /// The changes to its history are to be stored with the shard's next submission.
+    /// The changes to the session's history are to be stored with the shard's next submission.
     var isHistoryDirty: Bool = false
     /// The session is in `ShardJournal.dirtyFingerprints`.
     var hasUnstoredFingerprints: Bool = false
@@ -197,7 +201,7 @@ final class Session {
     var since: UInt64 = 0
     /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
     var replaySerial: UInt64 = 0
-    /// Its client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
+    /// The client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
     var mayLackWill: Bool = false
 
     init(clientID: ClientID, slot: UInt32, location: SessionShardMap.Location, phase: Phase) {

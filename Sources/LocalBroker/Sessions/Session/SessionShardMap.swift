@@ -119,6 +119,6 @@ final class SessionShardMap: Sendable {
 
     var clientHashes: [UInt64] { self.state.withLock { $0.entries.keys.map { StableHash.hash($0.text) } } }
 
-    /// Sessions that exist, connected or not.
+    /// The number of sessions, connected or not.
     var count: Int { self.state.withLock { $0.entries.count } }
 }

@@ -44,7 +44,8 @@ final class SessionTable {
         return session
     }
 
-    /// The client's earlier session keeps its slot until it is handed over.
+    /// Makes the session the current one for its client ID. The client's earlier session keeps its slot until it is
+    /// handed over.
     func makeCurrent(_ session: Session) {
         guard let earlier: Session = self.byClient.updateValue(session, forKey: session.clientID) else { return }
         self.superseded[earlier.location.token] = earlier

@@ -2,11 +2,11 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// QoS 2 messages that clients have sent and not released, while they are offline or after this process has ended.
+/// Tracks the QoS 2 messages that clients have sent and not released, across disconnects and restarts.
 ///
-/// A message and its receipt are stored in one step. But only the process that received it knows whether the peers have
-/// the message too. So after a restart a message that is sent again goes to the peers again: some may get it twice, but
-/// none misses it.
+/// A message and its receipt are stored atomically, but only the process that received the message knows whether the
+/// peers have it too. After a restart, a retransmitted message therefore goes to the peers again: some may get it
+/// twice, but none misses it.
 extension Shard {
     /// No message has this packet identifier. A receipt with it says that the peers have the messages of all the
     /// session's other receipts.
@@ -14,7 +14,7 @@ extension Shard {
 
     // MARK: Offline clients
 
-    /// A connection ends before peers have confirmed some of its client's messages.
+    /// Records which peer confirmations are outstanding when a client's connection ends.
     ///
     /// - Parameter promises: the peers' confirmations that are missing.
     func noteOpenReceipts(of session: Session, _ promises: [PeerPromise]) {
@@ -28,8 +28,8 @@ extension Shard {
         session.state.openReceipts = receipts
     }
 
-    /// Stores that the peers have all messages of an absent client, as soon as that is so. The client may come back
-    /// after a restart.
+    /// Stores the fact that the peers have all messages of an offline client, as soon as they do. The client may
+    /// reconnect after a restart.
     func storeConfirmation(of session: Session) {
         guard session.state.storedNumber != 0, session.state.received.count > 0, session.state.unconfirmed.count == 0,
             !session.state.isConfirmationStored
@@ -60,7 +60,7 @@ extension Shard {
         )
     }
 
-    /// The set of unreleased messages has changed, so the stored confirmation does not hold any more.
+    /// Deletes the stored confirmation, which is no longer valid because the set of unreleased messages has changed.
     func forgetConfirmation(of session: Session) {
         guard session.state.isConfirmationStored else { return }
         session.state.isConfirmationStored = false
@@ -79,8 +79,9 @@ extension Shard {
         }
     }
 
-    /// If the write fails, the receipts stay behind. The destination would otherwise acknowledge the retransmission of a
-    /// message that is only in this node's memory.
+    /// Calls `body` after an attempt to store the messages. If the write fails, the receipts do not migrate with the
+    /// session. The destination would otherwise acknowledge the retransmission of a message that is only in this node's
+    /// memory.
     private func whenMessagesAreStored(of session: Session, _ body: @escaping () -> Void) {
         guard self.shared.storage != nil else { return body() }
         self.requireWrite()

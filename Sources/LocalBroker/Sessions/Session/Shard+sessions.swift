@@ -253,7 +253,7 @@ extension Shard {
             func awaitRead(_ request: ShardTransferRequest, delay: TimeAmount) {
                 let waited = Int((self.eventLoop.now - start).nanoseconds / 1_000_000)
                 if delay < .seconds(5), connection.timer.lastReceived == received, connection.hasUnreadInput {
-                    // A loop polls its sockets only when no task is ready, so the checks must become rarer.
+                    // The delay doubles, because a loop polls its sockets only when no task is ready.
                     self.eventLoop.assumeIsolated().scheduleTask(in: delay) { awaitRead(request, delay: delay * 2) }
                     return
                 }
@@ -291,13 +291,13 @@ extension Shard {
         self.relinquish(session, request, ends: ends)
     }
 
-    /// Nil if the session continues, here or in a newer copy.
+    /// Why the session's contents are discarded; nil if the session continues, here or in a newer copy.
     private func reasonToDiscard(_ session: Session, for request: ShardTransferRequest) -> DiscardReason? {
         if case .earlier = request.requester { return nil }
         if request.discards { return .cleanStart }
         if self.shared.configuration.promotion?.access?.isDeleted(session.state.userName) == true { return .deleted }
         if !request.isTransfer, session.hasExpired(at: self.now) { return .sessionExpired }
-        // An anonymous client's session is not for a user with the same client identifier.
+        // A user must not inherit the session of an anonymous client with the same client ID.
         guard session.state.userName != request.userName else { return nil }
         return session.state.expirySeconds == 0 ? .sessionExpired : .userChanged
     }
@@ -350,7 +350,7 @@ extension Shard {
         done()
     }
 
-    /// Ends a session that nobody takes over.
+    /// Ends a session that is not being taken over.
     ///
     /// - Parameters:
     ///   - ending: the reason for the event; nil to report no event.
@@ -398,8 +398,8 @@ extension Shard {
         if !session.wasSubscribed {
             finish()
         } else {
-            // Do this even without changes: a message may still use routes that were removed earlier, and must not find
-            // another client in the slot.
+            // Wait for the routes even if there are no operations. A message may still use routes that were removed
+            // earlier, and must not find another client in the slot.
             self.shared.routes.apply(operations, published: nil, quiesced: finish)
         }
     }
@@ -411,7 +411,7 @@ extension Shard {
 
     // MARK: Disconnects
 
-    /// The client has disconnected. Its will and the end of its session are due now, later, or never.
+    /// Keeps or ends the session of a client that has disconnected, and publishes or delays its will.
     func onDisconnected(_ session: Session, will: StoredWill?) {
         session.connection?.noteUnfinishedJob(of: session)
         session.connection = nil
@@ -436,7 +436,8 @@ extension Shard {
         time > self.nowMilliseconds ? self.now + .milliseconds(Int64(clamping: time - self.nowMilliseconds)) : self.now
     }
 
-    /// Counts from now, not from the beginning of the tick. [MQTT-3.1.2-8], [MQTT-4.1.0-2]
+    /// The deadline that is `seconds` from the current time, not from the beginning of the tick. [MQTT-3.1.2-8],
+    /// [MQTT-4.1.0-2]
     func due(afterSeconds seconds: some BinaryInteger) -> NIODeadline {
         self.eventLoop.now + .seconds(Int64(clamping: seconds))
     }

@@ -86,7 +86,7 @@ extension Shard {
         retainedFrom cursor: RetainedCursor?
     ) {
         guard session.state.storedNumber != 0 else { return }
-        // A bridge releases the identifiers that its remote broker holds.
+        // A bridge needs no identifier range, because it releases the identifiers that its remote broker holds.
         if held.options.qos == 2, !session.isBridge, !exchange(&session.state.queue.staysInRange, with: true) {
             self.storeIdentifiers(of: session)
         }

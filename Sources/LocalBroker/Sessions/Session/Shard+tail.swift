@@ -52,7 +52,8 @@ extension Shard {
         session.state.queue.moveToTail(memory: self.offlineQueueBytes)
     }
 
-    /// Frees the memory of an offline session's queue once it is stored. Thousands can arrive from another node at once.
+    /// Frees the memory of an offline session's queue once it is stored. Thousands can arrive from another node at
+    /// once.
     func evictQueue(of session: Session) {
         guard session.state.storedNumber != 0, session.state.queue.waitingMemory > Self.residentBytesMax else { return }
         self.whenStored {
@@ -95,7 +96,7 @@ extension Shard {
     private func readSome(of session: Session) {
         let bridge: BridgeQueue? = BridgeQueue(session, shard: self)
         var memory: Int = bridge?.residentBytes ?? self.shared.configuration.queueMemoryBytes
-        // All clients may fetch their queues at once.
+        // Read less when memory is low, because all clients may fetch their queues at once.
         if self.limits.memoryLevel > 0 { memory = min(memory, Self.residentBytesMax) }
         guard !session.isReadingTail, session.phase == .present,
             session.state.queue.wantsPage(memory: memory)
@@ -112,7 +113,8 @@ extension Shard {
             TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax) { page in
                 mailbox.post(
                     .command { shard in
-                        // A read can precede replication. After a failover, the publisher would repeat a forwarded message.
+                        // A read can precede replication. After a failover, the publisher would repeat a forwarded
+                        // message.
                         let awaitsReplica: Bool =
                             bound.value.isBridge && shard.shared.storage?.hasReplicas == true
                             && page.contains { $0.delivery.qos == QoS.exactlyOnce.rawValue }
@@ -128,7 +130,7 @@ extension Shard {
     /// Appends a page that was read from the tail to the session's queue.
     ///
     /// - Parameters:
-    ///   - after: where the tail began when they were requested.
+    ///   - after: where the tail began when the page was requested.
     ///   - last: the session's highest message number at that time.
     private func take(_ page: [StoredMessage], for session: Session, number: UInt64, after: UInt64, last: UInt64) {
         // The session may have ended, or moved to another shard, which reads for itself.
@@ -201,7 +203,7 @@ extension Shard {
         guard !isRead else { return }
         let key = StorageKey.delivery(session: message.delivery.session, message: message.delivery.message)
         self.store(.delete(key))
-        // Its packet identifier will be missing.
+        // The unreadable message leaves a gap in the packet identifiers.
         session.state.queue.hasGaps = true
     }
 
@@ -213,11 +215,11 @@ extension Shard {
         self.appendAndStore(early, to: session)
     }
 
-    /// Appends the waiting messages of another log to a session's queue, regardless of its limits.
+    /// Appends the waiting messages of another queue to a session's queue, regardless of its limits.
     func appendAndStore(_ messages: SessionQueue, to session: Session) {
         guard session.state.queue.tail.count > 0 else {
             session.state.queue.appendWaiting(of: messages)
-            // They must be stored before the next message arrives, because numbers must increase along the queue.
+            // The messages must be stored before the next one arrives, because numbers must increase along the queue.
             return self.storeEarly(session)
         }
         messages.forEachWaiting { entry, record in

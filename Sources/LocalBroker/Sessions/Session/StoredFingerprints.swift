@@ -2,9 +2,9 @@ import DequeModule
 
 /// The stored form of `ReceiptFingerprints`, and their assignment to sessions at startup.
 ///
-/// Each group of packet identifiers is a setting named `receipt/SESSION/gGROUP`, which earlier releases delete. Its value has
-/// 20 hexadecimal digits for each entry: four for the identifier and 16 for the fingerprint. It can include released
-/// identifiers, which are ignored because they have no receipt.
+/// Each group of packet identifiers is a setting named `receipt/SESSION/gGROUP`, which earlier releases delete. Its
+/// value has 20 hexadecimal digits for each entry: four for the identifier and 16 for the fingerprint. It can include
+/// released identifiers, which are ignored because they have no receipt.
 ///
 /// Releases up to 0.6.0 stored a bridge's fingerprints singly and in decimal, as `receipt/SESSION/IDENTIFIER`.
 struct StoredFingerprints: Sendable {
@@ -60,7 +60,8 @@ struct StoredFingerprints: Sendable {
         }
     }
 
-    /// Returns the fingerprints of a session's receipts, and the changes that store those in the earlier format again.
+    /// Returns the fingerprints of a session's receipts, and the changes that convert any in the earlier format to the
+    /// current one.
     mutating func take(
         session: UInt64,
         receipts: PacketIDSet

@@ -43,11 +43,12 @@ private final class GroupCensus {
         var cursor: UInt64
         /// The groups whose oldest job has been seen.
         var dated: Set<UInt16>
-        /// Set if all of its messages are taken to be for this group, so that only the first one is read.
+        /// Set if all messages in the tail are assumed to be for this group, so that only the first one is read.
         let onlyShare: UInt16?
     }
 
-    /// Metrics must be served even if the disk hangs. They then omit what it has not returned.
+    /// How long to wait for a read. Metrics must be served even if the disk hangs, and then omit the jobs that were not
+    /// read.
     private static let readTimeMax: TimeAmount = .seconds(1)
 
     private let shard: Shard

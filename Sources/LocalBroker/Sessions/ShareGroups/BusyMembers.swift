@@ -37,14 +37,14 @@ final class BusyMembers: Sendable {
     }
 }
 
-/// Keeps one shard's part of `BusyMembers` up to date, and offers the unsent jobs of saturated members to the others. It
-/// polls, so that acknowledgements cost nothing extra.
+/// Keeps one shard's part of `BusyMembers` up to date, and offers the unsent jobs of saturated members to the others.
+/// It polls, so that acknowledgements cost nothing extra.
 ///
 /// Owned by the shard's event loop.
 final class BusyMemberWatch {
     private struct Member {
         let session: Session
-        /// Since when it has had no room for another job.
+        /// Since when the member has had no room for another job.
         let since: NIODeadline
         var isBusy: Bool = false
         var turns: OlderJobTurns
@@ -71,7 +71,7 @@ final class BusyMemberWatch {
 
     /// Records that a connected member has been given jobs.
     ///
-    /// - Parameter areMoved: they had been queued for another member, and more follow unless this one is busy.
+    /// - Parameter areMoved: the jobs had been queued for another member, and more follow unless this member is busy.
     func onJobs(for session: Session, areMoved: Bool) {
         guard session.isSaturated else { return }
         session.hasUnofferedJobs = true
@@ -97,7 +97,7 @@ final class BusyMemberWatch {
             || session.state.queue.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4)
     }
 
-    /// Moved jobs must not fill the queue, whose limit could drop them.
+    /// How many more moved jobs the member can take. They must not fill its queue, whose limit could drop them.
     private func roomForOlderJobs(in session: Session) -> Int {
         let queue = session.state.queue
         let bytes = max(0, self.shard.bytesMax(of: session) / 2 - queue.byteCount)

@@ -10,11 +10,11 @@ import Synchronization
 /// Within this node, a job also counts while it is in flight on an open connection. It cannot move until that closes.
 final class CompletedJobs: Sendable {
     private struct State {
-        /// Of this node's members, oldest first.
+        /// The jobs that this node's members have received, oldest first.
         var own = CircularBuffer<UInt64>(initialCapacity: 1)
-        /// How many were ever added to `own`.
+        /// How many jobs were ever added to `own`.
         var serial: UInt64 = 0
-        /// Of all nodes. The newer set replaces the older one when it is full.
+        /// The jobs that members of any node have received. The newer set replaces the older one when it is full.
         var newer: Set<UInt64> = []
         var older: Set<UInt64> = []
         /// The connections that have sent jobs and await their PUBRECs.
@@ -46,7 +46,7 @@ final class CompletedJobs: Sendable {
         self.state.withLock { $0.inFlight[hash] = sender }
     }
 
-    /// Call this before the connection's session can give its jobs to other members.
+    /// Forgets the jobs in flight on a connection. Call this before its session can give them to other members.
     func onClosing(_ connection: Connection) {
         guard connection.hasSentExactlyOnceJob else { return }
         let sender = ObjectIdentifier(connection)
@@ -96,13 +96,14 @@ extension Broker {
 }
 
 extension Shard {
-    /// After an outage, the second copy of a QoS 2 job can also be with a member that subscribes at QoS 1.
+    /// Whether a job at this QoS must be checked against `CompletedJobs`. After an outage, the second copy of a QoS 2
+    /// job can also be with a member that subscribes at QoS 1.
     @inline(__always)
     func checksCompletedJobs(at qos: QoS) -> Bool {
         qos == .exactlyOnce || self.shared.reconciliation.isRecording.load(ordering: .relaxed)
     }
 
-    /// Call this before the session's queue handles the PUBREC.
+    /// Adds a job to `CompletedJobs` when its PUBREC arrives. Call this before the session's queue handles the PUBREC.
     func noteJobReceived(_ packetID: UInt16, by session: Session) {
         guard let index = session.state.queue.find(packetID) else { return }
         let entry: SessionQueue.Entry = session.state.queue.entries[index]

@@ -13,7 +13,7 @@ extension Delivery {
         case noMembers
     }
 
-    /// The shard must have entered the table.
+    /// Whether members other than `holder` can accept jobs. The shard must have called `enterTable`.
     func demand(ofGroup filter: [UInt8], excluding holder: SubscriberID) -> GroupDemand {
         guard let group: UInt32 = self.reader.group(filter) else { return .noMembers }
         let members: ShareMembers = self.reader.members(ofGroup: group)

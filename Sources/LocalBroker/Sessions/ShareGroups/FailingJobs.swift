@@ -9,13 +9,13 @@ import Synchronization
 ///
 /// Safe on any thread.
 final class FailingJobs: Sendable {
-    /// Disconnects have other causes too.
+    /// How often a job is retried without a delay, because disconnects have other causes too.
     private static let immediateRetries: Int = 2
     private static let firstDelay: TimeAmount = .seconds(5)
     private static let delayMax: TimeAmount = .hours(1)
 
     private let attempts: Mutex<AttemptCounts> = Mutex(AttemptCounts())
-    /// The jobs whose delay has been cut short, which happens once.
+    /// The jobs that have had their one early retry.
     private let earlyRetries: Mutex<AttemptCounts> = Mutex(AttemptCounts())
     /// The end of the last delay, so that other jobs normally take no lock.
     private let lastDue: Atomic<UInt64> = Atomic(0)
@@ -36,8 +36,8 @@ final class FailingJobs: Sendable {
         return isRetrying ? nil : Self.due(after: attempts)
     }
 
-    /// A member that crashes for another reason gets harmless jobs delayed. Once it completes messages again, each of
-    /// those jobs gets one early attempt.
+    /// Whether a job may be retried early. A member that crashes for another reason causes harmless jobs to be delayed,
+    /// so each of them gets one early attempt once the member completes messages again.
     fileprivate func allowsEarlyRetry(of key: UInt64, now: NIODeadline) -> Bool {
         self.earlyRetries.withLock { $0[key] == nil && $0.add(key, now: now).count == 1 }
     }
@@ -82,14 +82,14 @@ extension Broker {
     }
 }
 
-/// A delayed job stays in its session like a message in flight, so that it is stored and moves with the session. The window
-/// grows by one meanwhile.
+/// A delayed job stays in its session like a message in flight, so that it is stored and moves with the session. The
+/// window grows by one meanwhile.
 extension Connection {
     private static let withheldMax: Int = 64
-    /// The queue stops if too many messages overtake one in flight.
+    /// How many messages may overtake a withheld job. The queue stops if too many messages overtake one in flight.
     private static let overtakingMax: Int = 512
 
-    /// The connection has ended. Its oldest unacknowledged job is the likeliest cause.
+    /// Counts a failure of the oldest unacknowledged job, which is the likeliest reason that the connection has ended.
     func noteUnfinishedJob(of session: Session) {
         guard !session.state.shares.isEmpty else { return }
         let withheld: [WithheldJob] = exchange(&self.withheldJobs, with: [])
@@ -130,7 +130,7 @@ extension Connection {
         return true
     }
 
-    /// The member has completed another message.
+    /// Gives withheld jobs their early retry, because the member has completed another message.
     @inline(never)
     func retryWithheldJobs(of session: Session) {
         for job in self.withheldJobs
@@ -167,7 +167,7 @@ extension Connection {
                 keepsOrigin: true
             )
         }
-        // One transaction has both changes.
+        // The new entry and the removal of the old one are stored in one transaction.
         self.shard.appendAndStore(copy, to: session)
         _ = session.state.queue.onAck(packetID)
         self.shard.storeChanges(of: session)

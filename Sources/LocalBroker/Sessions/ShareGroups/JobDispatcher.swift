@@ -3,7 +3,8 @@ import Protocol
 import Synchronization
 
 /// Moves jobs from one shard's offline, revoked and saturated members to the others in their groups, a page at a time.
-/// `docs/internals/session-recovery.md` describes the rules.
+/// A *job* is a message that a session has queued for a share group. `docs/internals/session-recovery.md` describes the
+/// rules.
 ///
 /// Owned by the shard's event loop.
 final class JobDispatcher {
@@ -13,10 +14,10 @@ final class JobDispatcher {
         var due: NIODeadline
         /// The shared subscriptions that may have jobs.
         var shares: [UInt16] = []
-        /// For each of them, the message up to which the tail has none.
+        /// For each shared subscription, the message number up to which the tail has no jobs.
         var cursors: [UInt16: UInt64] = [:]
         var firstCursor: UInt64 = 0
-        /// Since when its groups seem to have no members.
+        /// Since when the session's groups have appeared to have no members.
         var orphanedSince: NIODeadline?
 
         init(_ session: Session, due: NIODeadline) {
@@ -29,9 +30,10 @@ final class JobDispatcher {
         }
     }
 
-    /// A member that reconnects at once keeps its jobs, and so their order.
+    /// How long an offline member keeps its jobs, so that they stay in order if it reconnects at once.
     private static let grace: TimeAmount = .seconds(2)
-    /// A node that has just started may not know the members on other nodes yet.
+    /// How long a group must have no members before its jobs are discarded. A node that has just started may not know
+    /// the members on other nodes yet.
     private static let orphanTime: TimeAmount = .seconds(10)
     private static let pageCountMin: Int = 8
     private static let pageCountMax: Int = 512
@@ -42,7 +44,7 @@ final class JobDispatcher {
     /// The holders take turns in this order.
     private var turns = CircularBuffer<Holder>(initialCapacity: 1)
     private var isPageOpen: Bool = false
-    /// Grows while members keep up, so that slow ones get few jobs in advance.
+    /// The number of jobs per page. It grows while members keep up, so that slow ones get few jobs in advance.
     private var pageCount: Int = JobDispatcher.pageCountMin
     private var timer = BackoffTimer()
 
@@ -60,7 +62,7 @@ final class JobDispatcher {
         guard hasMessages || session.clientID.holdsJobs, let holder: Holder = self.holder(of: session) else { return }
         holder.firstCursor = max(holder.firstCursor, number)
         holder.shares = session.state.shares.all.map(\.number).sorted()
-        // Sending would discard the jobs that the client may not read.
+        // Pause sending, which would discard the jobs that the client may not read.
         if session.connection != nil { session.pausesForJobs = true }
     }
 
@@ -77,7 +79,7 @@ final class JobDispatcher {
     }
 
     private func holder(of session: Session) -> Holder? {
-        // A promoted replica leaves this to the node that adopts its sessions.
+        // A promoted replica leaves moving jobs to the node that adopts its sessions.
         guard self.shard.shared.configuration.promotion == nil, session.feed == nil else { return nil }
         if let holder: Holder = self.holders[session.slot], holder.session === session {
             if session.connection == nil, !session.clientID.holdsJobs, holder.due == .distantPast {
@@ -94,7 +96,7 @@ final class JobDispatcher {
         return holder
     }
 
-    /// Whether the session will never deliver the jobs itself, so that even an offline member is better.
+    /// Whether the session will never deliver the jobs itself, so that they should move even to an offline member.
     private static func isUrgent(_ session: Session) -> Bool {
         session.connection != nil && session.pausesForJobs || session.clientID.holdsJobs
     }

@@ -1,8 +1,9 @@
 /// Decides when a member that is kept busy by new jobs accepts older ones from offline members. A value without I/O or
 /// clock.
 ///
-/// A turn begins when the member has been sent everything that was waiting after its last moved job, so a member that is stuck
-/// gets none. It admits as many jobs as the member has taken meanwhile, which gives the older jobs half of its time.
+/// A turn begins when the member has been sent everything that was waiting after its last moved job, so a member that
+/// is stuck gets none. It admits as many jobs as the member has taken meanwhile, which gives the older jobs half of its
+/// time.
 struct OlderJobTurns {
     private static let countMax: Int = 512
 

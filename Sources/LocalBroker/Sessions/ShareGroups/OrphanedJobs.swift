@@ -25,7 +25,8 @@ struct OrphanedJobs {
             return false
         }
         if session.jobsInTransit != nil || session.state.queue.tail.count > 0 { return true }
-        // A promoted replica reassigns the jobs in memory at once, as it would otherwise delay them until their adoption.
+        // A promoted replica reassigns the jobs in memory at once, as it would otherwise delay them until their
+        // adoption.
         return self.shard.shared.configuration.promotion == nil
             && session.state.queue.entries.contains(where: \.isMovableJob)
     }
@@ -97,6 +98,6 @@ struct OrphanedJobs {
 extension OrphanedJobs: Sendable {}
 
 extension ClientID {
-    /// Whether the session was made by `OrphanedJobs`.
+    /// Whether this is the reserved ID of a session that `OrphanedJobs` has created.
     var holdsJobs: Bool { self.text.utf8.starts(with: OrphanedJobs.clientPrefix.utf8) }
 }

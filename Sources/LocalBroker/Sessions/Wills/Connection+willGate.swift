@@ -27,7 +27,8 @@ extension Connection {
         guard let gate = self.willGate, gate.byteCount > 0 || !self.delivery.queuesAtMostOnce(session) else {
             return false
         }
-        // Half of the limit, so that the connection has room for the held messages when they are released.
+        // The gate holds at most half of the limit, so that the connection has room for the messages when they are
+        // released.
         let bytesMax: Int = min(8 << 20, self.shard.limits.queuedBytesMax / 2)
         if !gate.hasOverflowed {
             if gate.byteCount + message.payload.count < bytesMax {
@@ -45,7 +46,7 @@ extension Connection {
 
     /// Sends the messages whose wills have left the queue.
     ///
-    /// - Parameter count: how many messages have left it since the last call.
+    /// - Parameter count: how many messages have left the queue since the last call.
     @inline(never)
     func advanceWillGate(by count: Int, of session: Session) {
         guard let gate = self.willGate else { return }

@@ -2,6 +2,9 @@
 ///
 /// At its capacity the log forgets the oldest entries, except those of clients that are connected to this node.
 /// Forgetting an entry can let a stale will through, but never suppresses a will.
+///
+/// A *direct* entry is a connection to this node, or one that replaced it soon afterwards. A peer's *receipt* is the
+/// position up to which it has another node's direct entries (`ConnectionSelection`).
 struct ConnectionLog: Sendable {
     struct Entry: Sendable {
         var epoch: UInt64
@@ -135,7 +138,8 @@ struct ConnectionLog: Sendable {
             let item: Item = order[index]
             index += 1
             guard item.source.map({ $0.serial > receipts[$0.node, default: 0] }) ?? isDirect else {
-                // Every link reads the entries of every node, so skipping them one by one would cost N² steps per connect.
+                // Every link reads the entries of every node, so skipping them one by one would cost N² steps per
+                // connect.
                 index = Self.firstIndex(in: order, from: index) { $0.run > item.run }
                 continue
             }
@@ -158,7 +162,8 @@ struct ConnectionLog: Sendable {
         return low
     }
 
-    /// Works in place, because it runs every minute and new arrays of this size would fragment the heap.
+    /// Evicts the oldest entries that are not local until `count` remain, and removes replaced items. It works in
+    /// place, because it runs every minute and new arrays of this size would fragment the heap.
     private mutating func compact(to count: Int) {
         for item in self.order where self.entries.count > count {
             guard let entry = self.entries[item.client], entry.serial == item.serial, !entry.isLocal else { continue }

@@ -15,7 +15,8 @@ struct LateWills {
         let shared = self.shard.shared
         if let promoted = shared.configuration.promotion {
             guard let store = shared.wills.hostRetained.withLock({ $0 }) else { return false }
-            // The primary's clock may have been ahead, so only the host's own values are compared with the last contact.
+            // The primary's clock may have been ahead, so only the host's own values are compared with the last
+            // contact.
             let promotedAt = shared.wills.startStamp
             return self.drops(will, in: store) { $0.isLocal ? promoted.lastContactStamp ?? promotedAt : promotedAt }
         }
@@ -24,7 +25,8 @@ struct LateWills {
         return self.drops(will, in: shared.retained) { _ in will.stampFloor }
     }
 
-    /// For a connection that ends because its address has moved to another host.
+    /// Drops the will of a connection that is ending because the virtual address has moved, if another client has
+    /// written the will's topic since the connection was last active.
     func dropIfOutdated(of connection: Connection) {
         guard let will = connection.will else { return }
         let idleTime = max(.zero, self.shard.now - max(connection.timer.lastReceived, connection.timer.lastPacket))
@@ -34,7 +36,7 @@ struct LateWills {
         }
     }
 
-    /// - Parameter failureStamp: the timestamp of the failure, for a comparison with this value.
+    /// - Parameter failureStamp: returns the timestamp of the failure to compare with the topic's retained entry.
     private func drops(_ will: StoredWill, in store: RetainedStore, _ failureStamp: (RetainedEntry) -> UInt64) -> Bool {
         // The pointer does not leave the closure.
         guard will.retain, will.id.isWill, let entry = will.topic.withUnsafeBytes({ store.entry(topic: $0) }),

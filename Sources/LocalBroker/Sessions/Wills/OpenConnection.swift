@@ -1,6 +1,7 @@
 import DunlinClusterTypes
 
-/// An open connection to this node that has a will. If another node publishes that will, this proves the will false.
+/// An open connection to this node that has a will. If another node publishes the will, the open connection proves it
+/// false.
 struct OpenConnection: Sendable {
     /// The epochs that the connection has had.
     var epochs: ClosedRange<UInt64>

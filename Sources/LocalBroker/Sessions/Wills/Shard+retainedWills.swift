@@ -18,7 +18,8 @@ extension Shard {
         guard will.stamp < UInt64.max - 2 else { return }
         let retained: RetainedStore = self.shared.retained
         let ended: AcceptedConnection = will.id.connection
-        // The lowest timestamp that wins, so that it loses to anything a client publishes on top of the will.
+        // Use the lowest timestamp that beats the will, so that the value loses to anything that a client publishes
+        // later.
         let above = HybridTimestamp(rawValue: will.stamp + 1)
         let isFalse: Bool = self.shared.wills.refutes(will.id)
         // Another shard may replace the value meanwhile.
@@ -31,7 +32,8 @@ extension Shard {
         }
     }
 
-    /// Gives a value the current time, ahead of a false will that deletes it. A tombstone does not show where it came from.
+    /// Gives a topic's value the current time as its timestamp, before a false will can delete it. The will could not
+    /// be recognized afterwards, because a tombstone does not show where it came from.
     func protectValue(of topic: [UInt8]) {
         self.beginTick()
         // The pointer does not leave the closure.
@@ -81,7 +83,8 @@ extension Shard {
         self.retainedCatchUp.onRepaired(will, heldPayloadHash: Self.payloadHash(of: old))
     }
 
-    /// Identifies the value that a will replaces. It may return with a higher timestamp, and must not be sent again then.
+    /// A hash of the value that a will replaces. If that value returns with a higher timestamp, it must not be sent
+    /// again.
     static func payloadHash(of entry: RetainedEntry?) -> UInt64 {
         // A missing value counts as a deletion. The empty buffer is never read.
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)

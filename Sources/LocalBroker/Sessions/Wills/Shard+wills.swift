@@ -54,12 +54,13 @@ extension Shard {
                 awaitsPeers = self.delivery.publish(dated, publisher: session).awaits.peers
             }
         }
-        // No publisher would send the will again. A stopping node stores all unconfirmed messages in its outbox.
+        // Keep the will stored until the peers have it, because no publisher would send it again. A stopping node need
+        // not, because it stores all unconfirmed messages in its outbox.
         if awaitsPeers, !self.isStopping, let number: UInt64 = self.storeWithoutSession(will) {
             OutboxRouter(on: self).whenStoredOrConfirmed { self.store(.delete(.will(session: number))) }
         }
-        // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be stored
-        // before them, and a crash would lose it.
+        // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be
+        // stored before them, and a crash would lose it.
         if self.journal.awaitedShards != 0, self.shared.storage != nil { _ = self.awaitStorage() }
     }
 

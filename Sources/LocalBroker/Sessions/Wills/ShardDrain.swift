@@ -5,7 +5,7 @@ enum ShardDrain {
     /// Calls `body` on the event loop of `shard`, possibly before returning.
     static func run(from shard: Shard, _ body: @escaping () -> Void) {
         if shard.shared.shardCount == 1, shard.delivery.fanOuts.isEmpty { return body() }
-        // The first round empties all outboxes, so the second is behind their messages in every mailbox.
+        // The first round posts every `CrossShardBuffer`, so the second round follows their messages in every mailbox.
         Self.visitAll(from: shard) { Self.visitAll(from: shard, body) }
     }
 

@@ -16,8 +16,8 @@ struct StoredWill: Sendable {
     var id: MessageID = .absent
     /// The lowest timestamp that the will may have as a retained message.
     var stampFloor: UInt64 = 0
-    /// The keep alive of its connection; 0 for none or unknown. A stored will has it in its record's otherwise unused
-    /// expiry field.
+    /// The keep alive of the will's connection; 0 for none or unknown. In storage, it is kept in the record's otherwise
+    /// unused expiry field.
     var keepAliveSeconds: UInt16 = 0
 
     init(_ will: Will) throws(ProtocolError) {

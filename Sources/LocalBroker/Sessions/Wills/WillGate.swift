@@ -14,7 +14,7 @@ final class WillGate {
 
     /// How many messages have left the queue since the gate was created.
     var position: Int = 0
-    /// The limit was reached, so messages pass until the gate is removed.
+    /// The gate is full, so messages pass until it is removed.
     var hasOverflowed: Bool = false
     private(set) var byteCount: Int = 0
     private var segments: CircularBuffer<Segment> = CircularBuffer(initialCapacity: 2)
@@ -27,7 +27,7 @@ final class WillGate {
         self.segments.append(Segment(opensAt: self.position + count))
     }
 
-    /// The gate must not be open.
+    /// Holds a message behind the latest will. The gate must not be open.
     func hold(_ message: MessageView, retain: Bool, subscriptionIdentifier: UInt32) {
         var last: Segment = self.segments.removeLast()
         self.byteCount -= last.messages.byteCount

@@ -71,7 +71,8 @@ struct WillOrdering {
     }
 
     /// Disconnects clients whose wills have reached a subscriber, and repairs the wills of connections that only appear
-    /// superseded, as when this node's clock was behind during a network partition. Call this every second on one shard.
+    /// superseded, as when this node's clock was behind during a network partition. Call this every second on one
+    /// shard.
     func renewContested() {
         let clients: Set<UInt64> = self.registry.contestedClients
         guard !clients.isEmpty else { return }
@@ -152,7 +153,8 @@ struct WillOrdering {
         }
     }
 
-    /// Subscribers regard the client as offline. It announces itself again only if it has to reconnect.
+    /// Disconnects a client that subscribers regard as offline, because it announces itself again only when it
+    /// reconnects.
     private func disconnectAfterWill(_ connection: Connection) {
         self.shard.logger.notice(
             "another node published the client's will during a network partition; disconnecting the client",

@@ -77,7 +77,8 @@ final class WillRegistry: Sendable {
 
     /// A connection that is still active this long after a later one became known has not been replaced by it.
     private static let outlivingSeconds: Int = 5
-    /// With all members present, an older connection has ended and its will has been handled long before this time.
+    /// How long connections are remembered. With all members present, an older connection has ended and its will has
+    /// been handled long before this time.
     private static let retentionSeconds: Int = 3600
 
     private let state: Mutex<State> = Mutex(State())
@@ -222,7 +223,8 @@ final class WillRegistry: Sendable {
         }
     }
 
-    /// Call only while all members are present, as one that returns may bring a will of any age.
+    /// Forgets connections older than `retentionSeconds`. Call it only while all members are present, because one that
+    /// returns may bring a will of any age.
     func forgetOldConnections(nowSeconds: Int) {
         self.state.withLock { $0.log.forget(notedBeforeSeconds: nowSeconds - Self.retentionSeconds) }
     }
