@@ -8,7 +8,7 @@ extension Connection {
         self.shard.notify(.connected, of: self.clientID)
         self.publishEvent(ending: nil)
         guard self.shard.notes([.connected, .disconnected]) else { return }
-        // The whole CONNECT is still available now. The `disconnected` event reuses this object.
+        // The `ClientInfo` is created now, while the whole CONNECT is available. The `disconnected` event reuses it.
         let info = self.clientInfo()
         if self.shard.notes(.connected) { self.shard.note(.connected(info)) }
     }

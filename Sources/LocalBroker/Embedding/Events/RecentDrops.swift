@@ -5,7 +5,7 @@ import Synchronization
 /// be dropped for many clients.
 struct RecentDrops {
     private var counts: [(cause: DroppedMessages.Cause, count: Int)] = []
-    /// The messages with QoS 1 or 2 that are counted, but not yet attributed to the client.
+    /// The discarded QoS 1 and 2 messages that have been counted, but not yet attributed to the client.
     var discarded: [DiscardReason: Int] = [:]
 
     mutating func add(_ count: Int, _ cause: DroppedMessages.Cause) {

@@ -13,8 +13,8 @@ extension Shard {
         self.beginTick()
     }
 
-    /// Delivers the collected events. Call it before another shard can observe their effects, so that its events are
-    /// ordered after them.
+    /// Delivers the collected events. Call it before another shard can observe their effects, so that the other shard's
+    /// events come after them.
     func submitEvents() {
         guard !self.newEvents.isEmpty else { return }
         self.shared.events.add(self.newEvents)

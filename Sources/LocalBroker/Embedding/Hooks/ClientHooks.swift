@@ -39,7 +39,7 @@ struct PublishedPacket: Sendable {
     var qos: QoS
     /// 0 at QoS 0.
     var packetID: UInt16
-    /// The client may have sent it before, according to the DUP flag or the message's `ReceiptFingerprints`.
+    /// Whether the client may have sent the message before, according to the DUP flag or its `ReceiptFingerprints`.
     var isRepeated: Bool
 
     init(_ publish: PublishView) {
@@ -69,7 +69,8 @@ final class PublishReview {
     @exclusivity(unchecked) private(set) var records = ByteBuffer()
     /// The packet identifiers of the batch's QoS 2 messages.
     private(set) var receipts = PacketIDSet()
-    /// The series is retained by its task, which ends even if the verdicts are never collected.
+    /// The hook calls for this batch. The reference is weak because their task retains them, and that task ends even if
+    /// the verdicts are never collected.
     weak var series: HookSeries<HookDecision>?
     /// Whether backpressure on the publisher is delaying messages that already have a verdict.
     var isPaused = false

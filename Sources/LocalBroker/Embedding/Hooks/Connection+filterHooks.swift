@@ -97,8 +97,7 @@ extension Connection {
         let filters = requests.map { String(decoding: $0.filter, as: UTF8.self) }
         self.hold(for: hooks, access)
         self.callHook(hooks, count: filters.count) { index in
-            // The subscribe hook rewrites the filter as it did for SUBSCRIBE. Whether it would still allow it does not
-            // matter.
+            // The subscribe hook is called only to rewrite the filter as it did for SUBSCRIBE. Its verdict is ignored.
             var subscription = Subscription(filter: filters[index], maximumQoS: .exactlyOnce)
             let verdict = try await unsubscribe?(filters[index], client) ?? .accept
             if verdict == .accept, !isKnown[index] { _ = try await subscribe?(&subscription, client) }

@@ -149,7 +149,7 @@ extension Connection {
         if !self.isOpen { self.settleLate(review, access) }
         guard !review.isDone else { return self.resumeInput(after: hooks, access) }
         if self.isOpen { self.stall(for: hooks) }
-        // The client has disconnected, and the time for its remaining messages is over.
+        // Give up if the client has disconnected and the deadline for its remaining messages has passed.
         if self.shard.now >= access.endDeadline { self.giveUp(review, hooks, access) }
     }
 
@@ -224,8 +224,9 @@ extension Connection {
             || !self.shard.isWithinLimits(topic: message.topic) ? nil : message
     }
 
-    /// Publishes the accepted QoS 0 messages of a connection that the broker has ended since they arrived. Without a
-    /// hook, they would have been published before that. The client retransmits the others, which are not acknowledged.
+    /// Publishes the accepted QoS 0 messages of a connection that the broker closed while the hook was running. Without
+    /// a hook, they would have been published before the close. QoS 1 and 2 messages are not acknowledged, so the
+    /// client retransmits them.
     private func settleLate(_ review: PublishReview, _ access: ClientAccess) {
         while let (packet, outcome) = review.next() {
             guard packet.qos == .atMostOnce, case .success(let decision) = outcome, decision.verdict == .accept else {

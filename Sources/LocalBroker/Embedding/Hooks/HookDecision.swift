@@ -86,9 +86,10 @@ extension HookDecision {
 }
 
 extension Message {
-    /// Most hooks change nothing, and then the message need not be validated and encoded again.
+    /// Whether a hook left the message unchanged. Most hooks do, and the message then need not be validated and encoded
+    /// again.
     func isUnchanged(from original: Message) -> Bool {
-        // Strings also compare equal if they are only canonically equivalent.
+        // The topic's bytes are compared too, because Swift treats canonically equivalent strings as equal.
         self == original && self.topic.utf8.elementsEqual(original.topic.utf8)
     }
 }

@@ -32,7 +32,7 @@ extension Delivery {
 
     var inbox: LocalInbox { self.shared.inboxes[self.shard.index] }
 
-    /// Publishes the messages that are queued in the entrance, in slices.
+    /// Publishes the messages that are queued in the `LocalInbox`, in slices.
     func publishLocal() {
         self.shard.beginTick()
         var budget = self.local.isClosed ? Int.max : LocalInbox.batchBytes

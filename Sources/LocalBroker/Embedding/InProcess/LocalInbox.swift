@@ -6,7 +6,8 @@ struct LocalBatch: Sendable {
     var publisher: ClientID
     /// The records, each preceded by its length.
     var records: ByteBuffer
-    /// Completed when the messages are published, and safe if their QoS requires it. Nil if the caller does not wait.
+    /// Completed when the messages are published, and stored and replicated if their QoS requires it. Nil if the caller
+    /// does not wait.
     var receipt: LocalReceipt?
 }
 
@@ -113,8 +114,8 @@ final class LocalInbox: Sendable {
 
     /// Runs a command on the shard, unless the broker has stopped.
     ///
-    /// An accepted command always runs: the entrance is closed on the shard's loop, which then still processes
-    /// everything that was posted earlier.
+    /// An accepted command always runs: the inbox is closed on the shard's loop, which then still processes everything
+    /// that was posted earlier.
     ///
     /// - Returns: false if the broker has been stopped.
     func post(to mailbox: ShardMailbox, _ command: @escaping @Sendable (Shard) -> Void) -> Bool {

@@ -1,7 +1,7 @@
 import Synchronization
 
-/// Tracks the outstanding work of one call by the application, until its messages are published and, if required, safe.
-/// One task waits for it, and any thread may update it.
+/// Tracks the outstanding work of one call by the application, until its messages are published and, if required,
+/// stored and replicated. One task waits for it, and any thread may update it.
 final class LocalReceipt: Sendable {
     private struct State {
         /// The number of outstanding operations.

@@ -6,8 +6,8 @@ extension Message {
     init?(record: ByteBuffer, nowMilliseconds: UInt64) {
         let message = record.withUnsafeReadableBytes { bytes in
             MessageRecord.read(bytes).flatMap { view in
-                // The records of a tick share one buffer. A small message is copied, so that it does not retain all of
-                // it.
+                // The records of a tick share one buffer. A small payload is copied, so that the message does not
+                // retain the whole buffer.
                 let isShared = view.payload.count < record.storageCapacity / 2
                 let payload =
                     isShared

@@ -36,7 +36,7 @@ extension Shard {
     }
 
     private func diskBytesMax(of session: Session, isConnected: Bool) -> Int {
-        // The sessions of a promoted replica are about to migrate.
+        // A promoted replica has no disk limit, because its sessions are about to migrate.
         guard let bytes: Int = self.shared.storage?.space?.queueBytesMax(isConnected: isConnected) else { return .max }
         return max(Self.shortQueueBytes, bytes - session.state.queue.waitingCount * QueueSpace.rowBytes)
     }
@@ -56,7 +56,7 @@ extension Shard {
             count -= ExpiredMessages.allowance(forCount: self.countMax(of: session))
             bytes -= ExpiredMessages.allowance(forBytes: self.bytesMax(of: session))
         }
-        // Messages of the tail take no memory, so a shortage of it is no reason to drop them.
+        // Messages in the tail use no memory, so a memory shortage is no reason to drop them.
         let takesMemory: Bool = session.state.queue.tail.count == 0 && !self.followsDisk(session)
         return count < self.countMax(of: session)
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
@@ -69,7 +69,8 @@ extension Shard {
     func discardExpired(for size: Int, in session: Session) -> Bool {
         ExpiredMessages(shard: self, session: session).makeRoom { withAllowance in
             guard withAllowance else { return self.hasRoom(for: size, in: session) }
-            // This policy accepts the new message anyway, so a mere precaution does not suspend it.
+            // `dropOldest` accepts the new message anyway, so it gets the allowance only if expired messages are
+            // expected.
             guard session.expectsExpired || self.configuration.queueFullPolicy != .dropOldest else { return false }
             return self.hasRoomInLongQueue(for: size, in: session, withAllowance: true)
         }
@@ -91,7 +92,7 @@ extension Shard {
         self.configuration.rejectsWhenQueueFull && (session.state.expirySeconds > 0 || session.phase != .present)
     }
 
-    /// A session's queue is full: applies the policy.
+    /// Applies the `QueueFullPolicy` to a session whose queue is full.
     ///
     /// - Returns: whether the message may be queued now.
     func makeRoom(for size: Int, in session: Session) -> Bool {
@@ -101,7 +102,7 @@ extension Shard {
             session.displacement = (session.displacement.count + 1, session.displacement.bytes + size)
             self.dropOldest(of: session) { !self.hasRoom(for: size, in: session) }
             self.readTail(of: session)
-            // The oldest messages may be in the storage. Then they are dropped when they are read.
+            // If the oldest messages are only in storage, they are dropped later, when they are read.
             if session.state.queue.tail.count > 0 || session.displacement == (0, 0) { return true }
             session.displacement = (0, 0)
         case .disconnect:
@@ -128,7 +129,8 @@ extension Shard {
         }
     }
 
-    /// New messages displace only their own number and size, so a limit that has fallen does not shorten the queue.
+    /// Drops the oldest messages while the queue is full. New messages displace only their own number and size, so a
+    /// limit that has fallen does not shorten the queue.
     private func dropOldest(of session: Session, while isFull: () -> Bool) {
         while session.displacement != (0, 0), isFull() {
             let before: Int = session.state.queue.byteCount

@@ -64,7 +64,7 @@ struct ShardLimits {
         self.queuedBytesMax = level == 0 ? self.configuredBytes : min(self.configuredBytes, max(bytes, Self.floorBytes))
     }
 
-    /// A limit was reached.
+    /// Records that a limit was reached, for rate-limited logging.
     ///
     /// - Returns: nil if no log line is due; otherwise how often the limit was reached since the last line, including
     ///   now.
@@ -74,7 +74,7 @@ struct ShardLimits {
 }
 
 extension Shard {
-    /// Counts that a limit was reached, and logs it now and then.
+    /// Counts that a limit was reached, and logs it at most once every ten seconds.
     func note(_ limit: Limit, _ metadata: @autoclosure () -> Logger.Metadata = [:]) {
         self.statistics[keyPath: limit.counter] += 1
         guard let times = self.limits.takeLine(about: limit, now: self.now) else { return }

@@ -5,7 +5,7 @@ struct StoredTemporaryBan: Equatable, Sendable {
     private static let prefix: String = "keep-out/"
 
     var client: ClientID
-    /// On the storage's monotonic clock.
+    /// When the ban ends, on the storage's monotonic clock.
     var endMilliseconds: UInt64
 
     /// Base64 keeps identifiers apart that are equal as Swift strings but differ in their bytes.

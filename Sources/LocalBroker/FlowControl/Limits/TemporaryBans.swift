@@ -1,6 +1,6 @@
 import NIOCore
 
-/// The client IDs that are temporarily banned on request. A value without a clock.
+/// The client IDs that are temporarily banned on request. The type reads no clock itself.
 struct TemporaryBans: Sendable {
     /// Beyond this limit, the ban that would end first is lifted.
     static let countMax = 10_000

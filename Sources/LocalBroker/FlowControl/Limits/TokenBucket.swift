@@ -23,7 +23,7 @@ struct TokenBucket: Sendable {
         self.tokens -= Double(count)
     }
 
-    /// How long to wait until the next event is within the rate; zero for not at all.
+    /// How long to wait until the next event is within the rate; zero if it is allowed now.
     mutating func delay(now: NIODeadline) -> TimeAmount {
         self.fill(now)
         guard self.tokens < 1 else { return .zero }

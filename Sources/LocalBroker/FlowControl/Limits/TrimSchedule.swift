@@ -3,10 +3,10 @@ import NIOCore
 /// Decides when the allocator returns the memory that a burst has left free, such as the transfer of a deep queue.
 ///
 /// The resident size does not show when a burst has ended, so attempts follow each growth at doubling intervals.
-/// A value without I/O or clock.
+/// The type does no I/O and reads no clock.
 struct TrimSchedule: Sendable {
     private static let growthBytes: Int = 4 << 20
-    /// Allocations wait during a trim, which takes too long in a larger heap.
+    /// Larger heaps are not trimmed, because the trim would take too long, and allocations wait for it.
     private static let residentBytesMax: Int = 256 << 20
     private static let pauses: ClosedRange<TimeAmount> = .seconds(2) ... .hours(1)
 

@@ -31,14 +31,14 @@ package struct BusyClient: Sendable, Equatable {
         }
     }
 
-    /// Whether it comes first in a list with that order.
+    /// Whether this client ranks before `other`. Ties are broken by client identifier.
     package func precedes(_ other: BusyClient, _ order: ClientRanking) -> Bool {
         let (own, others) = (self.amount(order), other.amount(order))
         return own == others ? self.client.id < other.client.id : own > others
     }
 }
 
-/// Collects the top clients of a ranking. A value without I/O.
+/// Collects the top clients of a ranking.
 private struct BusiestClients: Sendable {
     let order: ClientRanking
     let countMax: Int
@@ -51,7 +51,7 @@ private struct BusiestClients: Sendable {
         self.countMax = countMax
     }
 
-    /// Whether a client with this amount may reach the top list. Almost none do, which saves describing them.
+    /// Whether a client with this amount may reach the top list. Most cannot, so their status need not be built.
     func mayTake(_ amount: Double, _ id: ClientID) -> Bool {
         guard let last else { return true }
         return amount == last.amount ? !(last.id < id) : amount > last.amount
@@ -69,7 +69,7 @@ private struct BusiestClients: Sendable {
     }
 
     private mutating func reduce() {
-        // A client may have connected again meanwhile, through another event loop.
+        // A client that has reconnected on another event loop meanwhile may appear twice.
         var seen: Set<String> = []
         let each = self.clients.reversed().filter { seen.insert($0.client.id).inserted }
         self.clients = Array(each.sorted { $0.precedes($1, self.order) }.prefix(self.countMax))

@@ -88,7 +88,7 @@ package struct BrokerStopped: Error, CustomStringConvertible {
     package let description = "the broker has been stopped"
 }
 
-/// What a shard knows of a client.
+/// The result of looking up a client on one shard.
 enum Found<Value: Sendable>: Sendable {
     /// Nil if the session has ended.
     case here(Value?)
@@ -109,7 +109,7 @@ extension ClientListing: Sendable {}
 extension Shard {
     /// How many slots are searched at a time, if the time suffices.
     static let listingStep = 4096
-    /// What describing a client costs, in slots searched.
+    /// The cost of building a client's status, expressed as a number of searched slots.
     static let descriptionCost = 8
     /// The number of identifier bytes that cost as much to search as one slot. Clients may choose very long
     /// identifiers.

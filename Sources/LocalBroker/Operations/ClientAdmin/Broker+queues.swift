@@ -63,7 +63,8 @@ extension Session {
 }
 
 extension SessionReconciler {
-    /// Messages leave the queue out of order, so a merge can no longer recognize the replica's by their positions.
+    /// Call before removing messages from the middle of a queue. A merge can then no longer recognize the messages
+    /// inherited from the replica by their positions, so this stops tracking them.
     func willRemoveMessages(of session: Session) {
         guard let provisional: ProvisionalSession = session.state.provisional, provisional.inherited.count > 0 else {
             return

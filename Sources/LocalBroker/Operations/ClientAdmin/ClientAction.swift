@@ -7,7 +7,7 @@ import Protocol
 /// moving or its client is still connecting.
 struct ClientAction: Sendable {
     var notice: DisconnectNotice
-    /// The session ends as well.
+    /// Whether to delete the session in addition to disconnecting the client.
     var isDeletion = false
     var done: @Sendable () -> Void
 }
@@ -49,7 +49,7 @@ extension Broker {
                 self.shared.mailboxes[location.shard].post(.command { $0.transferSession(request) })
             }
             guard let isDone else { return false }
-            // Otherwise the session has ended or moved to another shard meanwhile, so look again.
+            // If the action was not performed, the session has ended or moved to another shard, so look again.
             if isDone { return true }
         }
         return false

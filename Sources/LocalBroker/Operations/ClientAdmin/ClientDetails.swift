@@ -1,6 +1,6 @@
 package import Protocol
 
-/// All that is known of a client.
+/// The full details of one client and its session.
 package struct ClientDetails: Sendable {
     /// The maximum number of subscriptions listed.
     package static let subscriptionsMax = 1000
@@ -18,7 +18,7 @@ package struct ClientDetails: Sendable {
     /// The topic of its will; nil if it has none.
     package var willTopic: String?
     package var subscriptionCount: Int
-    /// In the order of their filters.
+    /// Up to `subscriptionsMax` subscriptions, sorted by filter.
     package var subscriptions: [Subscription]
 }
 

@@ -3,7 +3,7 @@ import Protocol
 /// Whether a connected client may publish to a topic or subscribe to a filter.
 package enum ClientPermission: String, Sendable {
     case allowed, denied
-    /// The application decides, each time.
+    /// The authorizer, the authentication service or a hook decides about each request.
     case undecided
 }
 

@@ -17,7 +17,7 @@ package struct ClientSearch: Sendable {
         self.anyField = anyField.map { IdentifierPattern($0) }
     }
 
-    /// The address as in the log. A listener on all addresses sees IPv4 addresses in their IPv6 form.
+    /// Formats an address as the log does. An IPv4-mapped IPv6 address is shown as plain IPv4.
     package static func text(of address: SocketAddress?) -> String? {
         guard var host: String = address?.ipAddress, let port: Int = address?.port else { return nil }
         let mapped: String = "::ffff:"

@@ -6,9 +6,9 @@ import Musl
 import Darwin
 #endif
 
-/// Finds the first clients that match a query. They may be added in any order, and some twice. A value without IO.
+/// Selects the first page of clients that match a query. Clients may be added in any order, and more than once.
 struct ClientSelection: Sendable {
-    /// The most that the identifiers and user names of a page may take, in bytes: each may have 65,535.
+    /// The maximum total size of a page's identifiers and user names, in bytes. Each of them can be 65,535 bytes long.
     static let bytesMax = 1 << 20
 
     /// Selects clients that may still be on the page.
@@ -69,7 +69,8 @@ struct ClientSelection: Sendable {
         self.found = first
     }
 
-    /// If a client was found in two places, the connected one counts, then the later one.
+    /// Orders by identifier. If a client was found twice, a connected entry comes first, and otherwise the more recent
+    /// one.
     private static func precedes(_ left: ClientStatus, _ right: ClientStatus) -> Bool {
         let (leftID, rightID) = (ClientID(text: left.id), ClientID(text: right.id))
         guard leftID == rightID else { return leftID < rightID }
@@ -90,7 +91,7 @@ struct ClientSelection: Sendable {
 }
 
 extension ClientID {
-    /// By bytes, like equality.
+    /// Compares bytes, as `==` does.
     fileprivate func hasPrefix(_ prefix: ClientID) -> Bool {
         self.withBytes { bytes in
             prefix.withBytes { prefix in
@@ -102,7 +103,7 @@ extension ClientID {
 }
 
 extension ClientID: Comparable {
-    /// By bytes, like equality.
+    /// Compares bytes, as `==` does.
     static func < (left: ClientID, right: ClientID) -> Bool {
         left.withBytes { left in
             right.withBytes { right in

@@ -44,7 +44,7 @@ public struct ClientStatus: Sendable, Equatable {
     /// Whether the session outlives its connection. Nil unless a broker created this value.
     package var isPersistent: Bool?
     package var exposure: FailoverExposure?
-    /// In seconds; nil while the client is offline.
+    /// The keep alive in seconds; nil while the client is offline.
     package var keepAlive: Int?
 
     /// Creates a client status, for example in a test.
@@ -92,6 +92,6 @@ package struct ClientQuery: Sendable {
 /// Clients ordered by their identifiers, each once.
 package struct ClientPage: Sendable, Equatable {
     package var clients: [ClientStatus]
-    /// There are more after the last one.
+    /// Whether more clients follow this page.
     package var hasMore: Bool
 }

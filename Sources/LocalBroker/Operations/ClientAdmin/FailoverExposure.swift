@@ -6,10 +6,10 @@ import Synchronization
 package struct FailoverExposure: Codable, Equatable, Sendable {
     package enum Cost: String, Codable, CaseIterable, Sendable {
         case none
-        /// It would miss messages, but `--failover-replay` covers them.
+        /// The client would miss messages, but `--failover-replay` covers them.
         case replayed
         case messages
-        /// It has no subscriptions, but could not reconnect.
+        /// The client has no subscriptions, but would be unable to reconnect.
         case connection
     }
 
@@ -39,7 +39,8 @@ package struct ProtectionSummary: Codable, Equatable, Sendable {
 }
 
 extension Session {
-    /// Each node has its own `$SYS` topics, so a failover loses none of their messages.
+    /// Whether the session belongs to a client that subscribes to more than `$SYS`. Each node has its own `$SYS`
+    /// topics, so a failover loses none of their messages.
     fileprivate var isSubscriber: Bool {
         !self.clientID.isReserved && self.state.subscriptions.keys.contains { !SystemTopics.isPrefix(of: $0.bytes) }
     }

@@ -17,7 +17,7 @@ struct LoopSlice {
         self.stepsMax = stepsMax
     }
 
-    /// - Returns: whether there is time for the next one.
+    /// - Returns: whether the slice has time for another step.
     mutating func step(_ count: Int = 1) -> Bool {
         let before = self.steps / Self.stepsUnwatched
         self.steps += count

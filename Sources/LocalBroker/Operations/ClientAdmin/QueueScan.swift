@@ -39,7 +39,7 @@ package struct QueueScan: Sendable {
     package var queuedBefore: UInt64?
     /// Selects the messages that have expired by this time of the broker's clock.
     var expiredBy: UInt64?
-    /// The scan serves `ExpiredMessages`, and keeps the messages in flight.
+    /// Whether the scan makes room for `ExpiredMessages`. Such a scan never deletes messages in flight.
     var makesRoom: Bool = false
     package var purges: Bool
     /// How many messages to list.
@@ -66,7 +66,7 @@ package struct QueueScan: Sendable {
 
     var needsRecords: Bool { !self.purges || self.isSelective }
 
-    /// - Parameter record: empty if the queue does not have it.
+    /// - Parameter record: the message's record; empty if the queue did not keep it.
     func matches(_ record: UnsafeRawBufferPointer) -> Bool {
         guard self.isSelective else { return true }
         guard let message: MessageView = MessageRecord.read(record) else { return false }

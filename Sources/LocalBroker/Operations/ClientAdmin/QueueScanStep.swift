@@ -109,7 +109,7 @@ final class QueueScanStep {
     }
 
     private func purgeMemory() {
-        // A connected client is working on the messages that it has been sent, and they count against its window.
+        // Messages that have been sent to a connected client are kept, because they count against its window.
         let sent: Int = self.session.connection == nil ? 0 : self.session.state.queue.resendIndex
         var released: [SessionQueue.Entry] = []
         var last: UInt64 = self.position.after

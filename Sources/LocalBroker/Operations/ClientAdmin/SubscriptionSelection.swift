@@ -1,6 +1,6 @@
 /// One row in the list of all subscriptions.
 package struct ListedSubscription: Sendable {
-    /// Keeps a cursor short enough for a URL.
+    /// The length beyond which a key is hashed, so that a cursor stays short enough for a URL.
     fileprivate static let keyPrefixBytes: Int = 1024
 
     package let client: String
@@ -28,7 +28,8 @@ package struct ListedSubscription: Sendable {
 
 /// Collects one page of subscriptions in bounded memory. They may be added in any order, and more than once.
 struct SubscriptionSelection: Sendable {
-    /// A page fits into a response to a peer even if JSON needs six bytes for each of these. Any single row is smaller.
+    /// The maximum size of a page's identifiers and filters. A page then fits into a response to a peer even if JSON
+    /// escapes every byte as six. Any single row is smaller than this.
     static let bytesMax: Int = 150_000
 
     private let after: [UInt8]

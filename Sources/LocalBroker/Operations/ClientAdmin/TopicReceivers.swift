@@ -3,7 +3,7 @@ import Protocol
 /// A client that was found by its subscriptions.
 package struct TopicReceiver: Sendable {
     package var client: ClientStatus
-    /// Those of its filters by which it was found.
+    /// The client's filters that matched the search.
     package var filters: [String]
     /// False if its ACL keeps it from receiving the topic's messages.
     package var mayRead: Bool
@@ -18,7 +18,7 @@ package struct TopicReceivers: Sendable {
     /// The maximum number of clients listed.
     package static let countMax = 1000
 
-    /// In the order of their identifiers.
+    /// The clients, sorted by identifier.
     package var clients: [TopicReceiver] = []
     /// Whether further clients were omitted.
     package var hasMore = false

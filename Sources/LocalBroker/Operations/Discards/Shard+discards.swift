@@ -3,8 +3,8 @@ import Protocol
 import Synchronization
 
 extension Shard {
-    /// Records QoS 1 or 2 messages that a session will not get. They are counted at once. Their attribution to the
-    /// client takes more CPU time, so only the first in each second is immediate.
+    /// Records QoS 1 or 2 messages that a session will not get. They are counted at once. Attributing them to the
+    /// client takes more CPU time, so after the first discard that is done only once a second.
     func noteDiscarded(_ count: Int = 1, of session: Session, _ reason: DiscardReason) {
         guard count > 0 else { return }
         self.beginDrops(of: session)

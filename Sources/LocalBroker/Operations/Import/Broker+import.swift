@@ -14,7 +14,8 @@ package enum ImportOutcome: Equatable, Sendable {
 
 package struct ImportMode: Sendable {
     package let isDryRun: Bool
-    /// Whether the other broker served the clients most recently, so that its state also replaces their changes here.
+    /// Whether the other broker served the clients most recently, so that its state overrides changes that they made
+    /// here.
     let isAuthoritative: Bool
 
     package init(isDryRun: Bool, isAuthoritative: Bool) {

@@ -4,8 +4,8 @@ import Support
 
 /// Identifies what an import has put into a session, so that a later import can tell what has changed.
 ///
-/// A client's session has the hash of its imported content until the client resumes it. A bridge's has that of the last
-/// imported message. The mark is stored, but does not migrate.
+/// For a client's session, the mark is the hash of the imported content, until the client resumes the session. For a
+/// bridge's session, it is the hash of the last imported message. The mark is stored, but does not migrate.
 enum ImportMark {
     static func of(_ session: ImportedSession) -> UInt64 {
         var hash: UInt64 = StableHash.hash("\(session.userName ?? "") \(session.receivedPacketIDs)")
@@ -49,7 +49,7 @@ extension MessageID {
 }
 
 extension MessageView {
-    /// The application that publishes imported retained messages.
+    /// The publisher name under which imported retained messages are published.
     static let importer: String = "$import"
     /// The publisher recorded for imported messages. No client can have this ID, and no release applies an ACL to it.
     static let importSource: String = BridgeSession.prefix + Self.importer

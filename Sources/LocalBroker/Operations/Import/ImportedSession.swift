@@ -7,7 +7,7 @@ package struct ImportedSession: Equatable, Sendable {
     package struct Delivery: Equatable, Sendable {
         package enum State: UInt8, Sendable {
             case queued
-            /// It may have been sent with `packetID`.
+            /// The message may have been sent with `packetID`.
             case inFlight
             /// The client has sent PUBREC.
             case received
@@ -39,9 +39,9 @@ package struct ImportedSession: Equatable, Sendable {
     /// The session expiry interval, and what is left of it. `UInt32.max` if the session never expires.
     package var expirySeconds: UInt32
     package var remainingSeconds: UInt32
-    /// Each has one filter.
+    /// The subscriptions, as SUBSCRIBE packets with one filter each.
     package var subscriptions: [Subscribe] = []
-    /// In order, beginning with those in flight.
+    /// The queued messages in order, beginning with those in flight.
     package var deliveries: [Delivery] = []
     /// The packet identifiers of the client's QoS 2 messages that await PUBREL.
     package var receivedPacketIDs: [UInt16] = []
@@ -130,7 +130,7 @@ extension SessionQueue {
             }
             if let refusal { throw refusal.withSettingName }
             guard isConsistent else { throw BrokerRefusal(.malformedPacket, "its messages in flight are inconsistent") }
-            // A queue in memory is a single buffer.
+            // The size is limited because a queue in memory is a single buffer.
             guard self.byteCount <= 2 << 30 else { throw .exceeds("2 GiB") }
         }
     }
@@ -159,7 +159,7 @@ extension SessionQueue {
         self.lastPacketID = delivery.packetID
         // The other broker's identifiers need not be consecutive.
         self.hasGaps = true
-        // The log copies the record before the closure returns.
+        // The queue copies the record before the closure returns.
         return record.withUnsafeReadableBytes { self.add(migrated: $0, entry) }
     }
 }

@@ -31,7 +31,7 @@ struct SessionImport {
             session.state.importMark != state.importMark, session.state.importMark != 0 || self.mode.isAuthoritative
         else { return done(.exists) }
         guard !self.mode.isDryRun else { return done(.imported) }
-        // This makes a connecting client wait.
+        // While `isMerging` is set, a connecting client waits.
         session.isMerging = true
         self.shard.readCompleteTail(of: session) {
             guard session.phase == .present else {
@@ -120,7 +120,7 @@ struct SessionImport {
         return .appended(all.count - first)
     }
 
-    /// The bridge subscribes when it starts.
+    /// The state of a new bridge session. It has no subscriptions, because the bridge subscribes when it starts.
     private var emptyBridgeState: SessionState {
         var state = SessionState()
         state.expirySeconds = .max
@@ -129,7 +129,8 @@ struct SessionImport {
         return state
     }
 
-    /// A bridge queues nothing at QoS 0, and its backlog must not replace a value that a client has published here.
+    /// Adapts a delivery for a bridge's queue. A bridge queues nothing at QoS 0, and its backlog must not replace a
+    /// retained message that a client has published here.
     private func forwardable(_ delivery: ImportedSession.Delivery) -> ImportedSession.Delivery {
         var message: Message = delivery.message
         message.qos = max(message.qos, .atLeastOnce)

@@ -5,9 +5,10 @@ import Synchronization
 
 /// Publishes connect and disconnect events as ordinary QoS 1 messages, which reach subscribers on all nodes.
 ///
-/// All events pass through the entrance of shard 0, so they stay in order when a client reconnects to another shard.
+/// All events pass through the `LocalInbox` of shard 0, so they stay in order when a client reconnects to another
+/// shard.
 final class ClientEventPublisher: Sendable {
-    /// Events are dropped while this many bytes wait in the entrance.
+    /// Events are dropped while this many bytes are waiting in the inbox.
     static let backlogBytesMax: Int = 8 << 20
 
     /// Set before the broker accepts clients.

@@ -11,7 +11,7 @@ enum ConnectionState {
     /// Matches all of these topics. An identifier may have several levels.
     private static let filter = Self.prefix + Array("#".utf8)
 
-    /// Whether this is such a topic, for any client.
+    /// Whether the topic is the connection state topic of any client.
     static func isTopic(_ topic: UnsafeRawBufferPointer) -> Bool {
         topic.count > self.prefix.count + self.suffix.count && topic.starts(with: self.prefix)
             && topic.suffix(self.suffix.count).elementsEqual(self.suffix)
@@ -24,7 +24,7 @@ enum ConnectionState {
         return clientID.withBytes { $0.elementsEqual(name) }
     }
 
-    /// Whether a filter may match such topics.
+    /// Whether a filter can match a connection state topic.
     static func isFound(by filter: [UInt8]) -> Bool {
         filter.withUnsafeBytes { filter in self.filter.withUnsafeBytes { FilterRelation.overlaps($0, filter) } }
     }

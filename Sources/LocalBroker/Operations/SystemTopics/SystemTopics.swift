@@ -122,7 +122,7 @@ struct SystemTopics {
         return (counters + grouped).map { ($0.0, "\($0.1)") }
     }
 
-    /// With two decimal places, as mosquitto prints averages.
+    /// Formats a value with two decimal places, as mosquitto prints averages.
     static func decimal(_ value: Double) -> String {
         let hundredths = UInt64((min(max(value, 0), 1e15) * 100).rounded())
         let rest = hundredths % 100
