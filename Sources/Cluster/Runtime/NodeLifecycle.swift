@@ -11,13 +11,13 @@ package protocol NodeLifecycleDelegate: Sendable {
     /// process.
     var isTerminated: Bool { get }
 
-    /// The node must stop.
+    /// The stored sessions could not be loaded, so the node must stop.
     func didFailToLoadSessions(_ error: any Error)
     /// The other members that accept clients and are not stopping.
     func activePeers() async -> Set<String>
     /// Tells the other members not to send clients or sessions here.
     func announceDrain() async
-    /// May be called repeatedly.
+    /// Stops running this node's bridges, so that other nodes can take them over. It may be called repeatedly.
     func releaseBridges() async
     func awaitBridgeAdoption() async
     func willCloseLinks() async
@@ -29,7 +29,7 @@ package struct NodeLifecycle: Sendable {
     /// The outcome of a drain.
     package struct Handover: Sendable {
         package var sessionsLeft: Int
-        /// Other nodes could have taken those sessions, and the operator did not interrupt the drain.
+        /// Sessions are left although other nodes could have taken them, and the operator did not interrupt the drain.
         package var hasFailed: Bool
 
         package init(sessionsLeft: Int, hasFailed: Bool = false) {
@@ -41,9 +41,9 @@ package struct NodeLifecycle: Sendable {
     package static let syncTimeout: TimeAmount = .seconds(2)
     /// How long the migration of offline clients' sessions may continue without progress.
     package static let handoverTimeout: TimeAmount = .seconds(15)
-    /// How much of that may be spent on adopting the sessions of a node that has just failed.
+    /// How much of `handoverTimeout` may be spent on adopting the sessions of a node that has just failed.
     private static let adoptionTimeout: TimeAmount = .seconds(8)
-    /// Enough to declare a host dead and promote its replica.
+    /// How long a starting node waits for a failover. It is enough to declare a host dead and promote its replica.
     private static let failoverTimeout: TimeAmount = .seconds(10)
 
     private let broker: Broker
@@ -117,7 +117,7 @@ package struct NodeLifecycle: Sendable {
     /// - Parameter servers: the addresses to which clients are redirected, by listener.
     package func drain(over duration: TimeAmount, to servers: [String: [String]]) async -> Handover {
         let loop: any EventLoop = self.broker.linkLoop
-        // The announcement makes the other nodes poll at once, so the bridges must be vacant by then.
+        // Release the bridges first, because the announcement makes the other nodes look for vacant bridges at once.
         let releaseStart: NIODeadline = loop.now
         await self.delegate.releaseBridges()
         let releaseTime: TimeAmount = loop.now - releaseStart
@@ -144,7 +144,7 @@ package struct NodeLifecycle: Sendable {
         return Handover(sessionsLeft: left, hasFailed: left > 0 && !isLast && !Task.isCancelled)
     }
 
-    /// May be called repeatedly.
+    /// Releases the bridges and closes all client connections. It may be called repeatedly.
     package func closeClients() async {
         await self.delegate.releaseBridges()
         await self.broker.closeClients()

@@ -16,7 +16,7 @@ package struct ConnectionPage: Hashable, Sendable {
     package var connections: [AcceptedConnection]
     /// The position in the log after which the next page begins.
     package var serial: UInt64
-    /// The page has only direct entries, which their node sends to all its peers. It skips the others.
+    /// The page has only direct entries (`ConnectionSelection.direct`), which their node sends to all its peers.
     package var isDirect: Bool = false
     /// How far the sender has received the direct entries of other nodes.
     package var receipts: [ConnectionPosition] = []

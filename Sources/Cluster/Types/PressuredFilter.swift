@@ -4,16 +4,16 @@ package struct PressuredFilter: Hashable, Sendable {
     package enum Condition: UInt8, Sendable {
         /// The subscriber reads steadily, but its queue is filling up.
         case slow = 0
-        /// Its queue is full, and new messages are to be rejected.
+        /// The subscriber's queue is full, and new messages are to be rejected.
         case full = 1
-        /// As `full`, for an offline member of a share group. It applies only while no member is connected.
+        /// The queue of an offline member of a share group is full. This applies only while no member is connected.
         case fullOfflineMember = 2
-        /// The node's connected members of a share group want no jobs from the queues of other members.
+        /// The node's connected members of a share group want no messages from the queues of other members.
         case busyGroup = 3
     }
 
     package var condition: Condition
-    /// Without a `$share` prefix, except for `busyGroup`.
+    /// The topic filter. It has a `$share` prefix only if the condition is `busyGroup`.
     package var filter: [UInt8]
 
     package init(_ condition: Condition, filter: [UInt8]) {

@@ -80,8 +80,8 @@ package struct TableChange: Hashable, Sendable {
     package static let persistentBit: UInt8 = 4
 
     package var filter: [UInt8]
-    /// The highest QoS of the subscriptions, with `persistentBit` if a persistent session subscribes at QoS 1 or 2; `nil` if
-    /// the filter has no subscribers any more.
+    /// The highest QoS of the subscriptions, with `persistentBit` if a persistent session subscribes at QoS 1 or 2;
+    /// `nil` if the filter has no subscribers any more.
     package var interest: UInt8?
     /// For a share group: twice the number of connected members, plus one if it has offline members.
     package var members: UInt32

@@ -2,11 +2,11 @@ import NIOCore
 
 /// Tracks the sessions that have migrated to this node while a peer was unreachable.
 ///
-/// A migration needs a marker from every node (see `MigrationCore`), but a client cannot wait for a network partition to
-/// end. A node whose marker is missing is a *lagging peer*. It does not know that the session has left, and keeps
-/// addressing messages to the source. The source therefore keeps the session's *residual routes* (`ResidualRouteTable`),
-/// collects this *backlog*, and forwards it in a `residual` message. It stores the backlog in a *residual queue* until
-/// the destination confirms it (`ResidualQueues`).
+/// A migration needs a marker from every node (see `MigrationCore`), but a client cannot wait for a network partition
+/// to end. A node whose marker is missing is a *lagging peer*. It does not know that the session has left, and keeps
+/// addressing messages to the source. The source therefore keeps the session's *residual routes*
+/// (`ResidualRouteTable`), collects this *backlog*, and forwards it in a `residual` message. It stores the backlog in a
+/// *residual queue* until the destination confirms it (`ResidualQueues`).
 ///
 /// The invariant: the session accepts no message directly from a lagging peer until it has that peer's backlog. These
 /// messages are thus also queued once and in order.
@@ -34,8 +34,8 @@ import NIOCore
 ///   has that of the previous source. Until then the peer is *unsettled*, and is not asked for another marker.
 /// - The lagging peer itself claims the session. Its claim waits until the session accepts its messages.
 /// - The backlog is late. The pause affects all of the peer's messages, so it lasts at most `holdTimeout`.
-/// - The marker is late. The session accepts the peer's messages `laggingPeerTimeout` after this node has linked with it.
-///   In both cases, the backlog may still arrive later.
+/// - The marker is late. The session accepts the peer's messages `laggingPeerTimeout` after this node has linked with
+///   it. In both cases, the backlog may still arrive later.
 /// - The source has left or is dead. The destination stops waiting.
 /// - The destination has left or is dead. The source requests the marker itself, and redirects the backlog to that one
 ///   session. A node that receives a backlog for a session that it no longer has also redirects it.

@@ -3,9 +3,9 @@ import NIOCore
 
 /// Waiting for unresponsive nodes that may have a session.
 ///
-/// A claim normally waits `responseTimeout` for its responses. A stalled node is not dead, however, and its sessions are
-/// intact. The claim therefore waits longer for the last two nodes that `ClientLocationTable` lists for the client, and is
-/// addressed to them even if their links are down.
+/// A claim normally waits `responseTimeout` for its responses. A stalled node is not dead, however, and its sessions
+/// are intact. The claim therefore waits longer for the last two nodes that `ClientLocationTable` lists for the client,
+/// and is addressed to them even if their links are down.
 ///
 /// The longer wait ends when the node responds or is declared dead, or after `holderTimeout`, which is gossip's maximum
 /// detection time. It counts from when the node lost its link or left a claim unanswered, not from when the client

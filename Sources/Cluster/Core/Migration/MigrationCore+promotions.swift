@@ -5,8 +5,8 @@ package import NIOCore
 ///
 /// A client may reconnect before the replica with its session is promoted. The replica node therefore sends `replica`
 /// ahead of its response to the claim. If the primary does not respond, the claim then waits for the promoted replica,
-/// until `promotedReplicaTimeout` after the primary's death. It waits equally long for any unresponsive node, which might hold
-/// the replica.
+/// until `promotedReplicaTimeout` after the primary's death. It waits equally long for any unresponsive node, which
+/// might hold the replica.
 ///
 /// A session can also migrate to a node that has already responded. The node that handed it over says so in
 /// `handedOff`, or in `replica` if it is a promoted replica. The claim is then *overtaken*, and is repeated if no
@@ -18,12 +18,12 @@ package import NIOCore
 ///   replica is complete. When the session arrives from that replica, the destination discards what it has collected in
 ///   the meantime.
 /// - The source fails afterwards, and its replica still contains the session. On linking with the promoted replica,
-///   each peer lists its `RecentMigrations` in `migrated`, and the promoted replica deletes those sessions. The list omits a
-///   session until its backlogs have arrived, and is ignored for a client that has a residual queue.
-/// - The destination fails before it has sent `taken`. The source waits `promotedReplicaTimeout` for an `owned` message that
-///   lists the session, from the promoted replica or the restarted destination, and treats that as `taken`. If the
-///   claim had `isMerge` or `hasResidualQueue` set, the destination lists the client in any case, so the source resumes its
-///   session at once.
+///   each peer lists its `RecentMigrations` in `migrated`, and the promoted replica deletes those sessions. The list
+///   omits a session until its backlogs have arrived, and is ignored for a client that has a residual queue.
+/// - The destination fails before it has sent `taken`. The source waits `promotedReplicaTimeout` for an `owned` message
+///   that lists the session, from the promoted replica or the restarted destination, and treats that as `taken`. If the
+///   claim had `isMerge` or `hasResidualQueue` set, the destination lists the client in any case, so the source resumes
+///   its session at once.
 extension MigrationCore {
     /// A replica of a failed node has been promoted. Pending claims are sent to it as soon as it is linked.
     package mutating func onPromotedReplica(_ name: String, of primary: NodeID, now: NIODeadline) -> [Action] {

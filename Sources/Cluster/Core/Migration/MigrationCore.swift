@@ -28,8 +28,8 @@ package import NIOCore
 /// ```
 ///
 /// Before it sends `state`, the source also waits up to 5 s for its peers to acknowledge the client's unreleased QoS 2
-/// messages, as it does before PUBREC. `IncomingMigration` and `OutgoingMigration` hold the phases at the two ends, and `Settings` the
-/// timeouts.
+/// messages, as it does before PUBREC. `IncomingMigration` and `OutgoingMigration` hold the phases at the two ends, and
+/// `Settings` the timeouts.
 ///
 /// Two claims for one client can cross. Each has an epoch from a hybrid logical clock. The higher epoch wins, then the
 /// higher node name, and the other connection is refused. A node refuses a lower claim at once and defers a higher one,

@@ -6,8 +6,8 @@ package import NIOCore
 /// An acknowledged message must survive the loss of the node that acknowledged it. Each node, as a *primary*, therefore
 /// sends every *batch* that its storage writes to one or more *replica nodes*. A *replica* contains the sessions,
 /// subscriptions, messages, deliveries, QoS 2 receipts and wills, and the primary's position in each peer's stream. It
-/// omits retained messages, which every node has. Replication uses a connection of its own (`ReplicationLink`), so that it and
-/// the messages cannot block each other.
+/// omits retained messages, which every node has. Replication uses a connection of its own (`ReplicationLink`), so that
+/// it and the messages cannot block each other.
 ///
 /// The invariant: a batch is *released*, which lets its acknowledgements go out, only when every in-sync replica has
 /// confirmed it. Any in-sync replica can thus be promoted without loss (see `PromotionShell`).
@@ -34,8 +34,8 @@ package import NIOCore
 ///   gives it up and chooses again.
 /// - The replica lacks a batch, or differs from the primary's storage. A new generation rebuilds it. The replica node
 ///   keeps its previous complete replica until then.
-/// - No replica is in sync (`lacksInSyncReplica`). Depending on `--without-replica`, batches are released at once or wait for the
-///   next replica.
+/// - No replica is in sync (`lacksInSyncReplica`). Depending on `--without-replica`, batches are released at once or
+///   wait for the next replica.
 /// - A better replica node appears. The one that it replaces stays in use until the new one is in sync.
 ///
 /// A former replica node must not promote its stale replica. Whenever a replica is complete, and on each new link, the

@@ -2,8 +2,8 @@ import DunlinStorage
 import NIOCore
 import Protocol
 
-/// Reads the changes that `ReplicatedChanges` has encoded. Malformed input throws an error, and memory is allocated only
-/// for bytes that are present.
+/// Reads the changes that `ReplicatedChanges` has encoded. Malformed input throws an error, and memory is allocated
+/// only for bytes that are present.
 struct ReplicatedChangeReader {
     private var body: BodyReader
     private var lastSession: UInt64 = 0

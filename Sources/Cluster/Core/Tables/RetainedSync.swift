@@ -4,8 +4,8 @@
 /// this by comparing digests. A peer's heartbeat carries the XOR of the digests of its 256 buckets. If that differs
 /// from this node's, this node sends its own 256 digests, and the peer returns the buckets that differ.
 ///
-/// The first heartbeat of a connection triggers a request at once if it differs. Later requests wait for `mismatchLimit`
-/// mismatches, and that number doubles with each request. `RetainedFetchQueue` asks one peer at a time.
+/// The first heartbeat of a connection triggers a request at once if it differs. Later requests wait for
+/// `mismatchLimit` mismatches, and that number doubles with each request. `RetainedFetchQueue` asks one peer at a time.
 ///
 /// Every message carries a stamp and the highest wins, so it does no harm to send too much or twice. The two directions
 /// are independent.

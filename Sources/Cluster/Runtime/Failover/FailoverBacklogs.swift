@@ -28,9 +28,9 @@ import NIOCore
 ///   record when it restarts. After meeting a new or restarted member, this node waits `returnGracePeriod` and then
 ///   redirects the backlogs of the members that are still unreachable. It keeps them too, with their shares, in case
 ///   the members return.
-/// - A peer reports that an unreachable member had left gracefully. Unless the member returns within `returnGracePeriod`,
-///   its shares are reassigned. This includes unconfirmed QoS 2 messages, which a group member may already have
-///   received.
+/// - A peer reports that an unreachable member had left gracefully. Unless the member returns within
+///   `returnGracePeriod`, its shares are reassigned. This includes unconfirmed QoS 2 messages, which a group member may
+///   already have received.
 /// - A member has restarted without its sessions, and its *orphaned* backlog has found no promoted replica. The shares
 ///   are reassigned.
 /// - A promoted replica died during its failover. Its own backlog is redirected once its primary and its host are back,

@@ -6,10 +6,11 @@ import Support
 
 /// Promotes this node's replicas of failed nodes, as `PromotionCore` decides, and announces them to the peers.
 ///
-/// When a primary fails, its clients' sessions survive in a replica (see `ReplicaSet`). The replica node *promotes* that
-/// replica by starting a second broker from it, within its own process, and is then its *host*. The *promoted replica*
-/// (`PromotedReplica`) has a name, a boot epoch and a link port like any node, but takes no part in gossip, and no client
-/// connects to it. Ordinary migrations move its sessions away. The host *adopts* those that no client claims.
+/// When a primary fails, its clients' sessions survive in a replica (see `ReplicaSet`). The replica node *promotes*
+/// that replica by starting a second broker from it, within its own process, and is then its *host*. The *promoted
+/// replica* (`PromotedReplica`) has a name, a boot epoch and a link port like any node, but takes no part in gossip,
+/// and no client connects to it. Ordinary migrations move its sessions away. The host *adopts* those that no client
+/// claims.
 ///
 /// ```text
 /// peers                    promoted replica               host
@@ -38,8 +39,9 @@ import Support
 /// - The primary reappears with the same boot epoch. The promoted replica stops. If it has stored messages, it may hold
 ///   their only copy, so it is *detached* and promoted again under a derived primary name. Its sessions are then
 ///   adopted and merged. Its wills are deleted, unless the primary has restarted.
-/// - The primary restarts. It learns from its peers' hellos whether to discard its sessions (`StartupFailoverCheck`). If it has
-///   less data than the replica, as after a restore from a backup, the replica is promoted instead of replaced.
+/// - The primary restarts. It learns from its peers' hellos whether to discard its sessions (`StartupFailoverCheck`).
+///   If it has less data than the replica, as after a restore from a backup, the replica is promoted instead of
+///   replaced.
 /// - The host restarts. The replica is still on its disk, and is promoted again, or detached if the sessions are
 ///   already elsewhere.
 /// - The host fails or cannot promote. With several replicas, the next replica node takes its turn (`PromotionOrder`).

@@ -10,7 +10,7 @@ final class ClaimBatcher {
 
     private unowned let shell: MigrationShell
     private var pacer: Pacer = Pacer()
-    /// Claims that the core has started. It is sent before any other action of the core is carried out.
+    /// The claims that the core has started. The batch is sent before any other action of the core is carried out.
     private var batch: ClaimBatch = ClaimBatch()
     private var isCollecting: Bool = false
     private var lastNumber: UInt64 = 0
@@ -86,7 +86,8 @@ final class ClaimBatcher {
         }
     }
 
-    /// The shell's timer is too coarse for this, and its rounds are too costly to run more often.
+    /// Schedules the next call of `onResponseCheck`. The shell's timer is too coarse for these checks, and its rounds
+    /// are too costly to run more often.
     private func scheduleResponseCheck() {
         let shell: MigrationShell = self.shell
         guard !self.isResponseCheckScheduled, shell.hub.peers.count > 1,

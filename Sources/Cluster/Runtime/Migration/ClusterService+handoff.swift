@@ -75,7 +75,7 @@ extension ClusterService {
         return deadline > now ? deadline - now : nil
     }
 
-    /// On the link loop.
+    /// The time until which the latest session or page that has moved extends the wait. Read it on the link loop.
     private var transferDeadline: NIODeadline {
         let migrations = self.state.value.migrations
         guard let last = [migrations?.pagingLog.lastPageAt, migrations?.core.lastOfferTakenAt].compactMap(\.self).max()

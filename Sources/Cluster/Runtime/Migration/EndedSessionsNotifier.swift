@@ -6,7 +6,8 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class EndedSessionsNotifier {
-    /// A peer announces adopted sessions one by one, and need not get the list for each.
+    /// The minimum time between two notices to a peer. A peer announces adopted sessions one by one, and need not get
+    /// the list for each.
     private static let interval: TimeAmount = .milliseconds(500)
 
     private unowned let hub: LinkHub

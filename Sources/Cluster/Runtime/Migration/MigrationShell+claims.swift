@@ -8,7 +8,7 @@ extension MigrationShell {
         var claim: SessionClaim
         /// The node from which a session is expected; nil if none is.
         var source: String?
-        /// The claim is a transfer: only that node is asked, and no client is waiting.
+        /// The claim is a transfer: only `source` is asked, and no client is waiting.
         var isTransfer = false
 
         func queries(_ peer: String) -> Bool { !self.isTransfer || self.source == peer }
@@ -53,7 +53,8 @@ extension MigrationShell {
         }
     }
 
-    /// Adds what this node already has of the session, and what it knows of the user.
+    /// Adds to a claim whether this node already has a session or a residual queue for the client, and the user's
+    /// deletion stamp.
     func withCopyFlags(_ claim: MigrationMessage.Claim) -> MigrationMessage.Claim {
         var claim: MigrationMessage.Claim = claim
         if self.residualQueues.hasResidualQueue(of: claim.clientID) { claim.hasResidualQueue = true }

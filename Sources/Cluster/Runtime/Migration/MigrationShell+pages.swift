@@ -85,7 +85,8 @@ extension MigrationShell {
     private func openPages(_ number: UInt64, _ source: String, _ head: ByteBuffer) {
         guard let claim = self.claims[number] else { return }
         self.pagingLog.onStart(.incoming(number), clientID: claim.clientID, peer: source, now: self.loop.now)
-        // Otherwise the queue would visit every node that the client had tried during an earlier transfer.
+        // A claim that has waited behind another transfer continues only if its client is still connected. Otherwise
+        // the queue would visit every node that the client had tried in the meantime.
         let requiresClient: Bool = claim.hasClient && self.core.wasHeldByPaging(claim.clientID)
         let shift: Int64 = self.hub.expiryShift(from: source)
         self.broker.openPages(claim, head: head, shift: shift, requiresClient: requiresClient) { [weak self] isOpen in

@@ -12,7 +12,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     private typealias MigrationKey = MigrationCore.MigrationKey
 
     private static let timerInterval = TimeAmount.milliseconds(100)
-    /// Exceeds any backlog for one session.
+    /// A limit that exceeds the size of any backlog for one session.
     private static let residualBytesMax = 256 << 20
 
     var core: MigrationCore
@@ -22,7 +22,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     var freeDiskBytes: @Sendable () -> Int? = { nil }
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
-    /// The broker retains it, or `ClusterHost.onFirstPeer` until then.
+    /// The broker retains the observer. Until the first peer is attached, `ClusterHost.onFirstPeer` does.
     private unowned let routes: RouteObserver
     private var slots: [String: PeerSlot] = [:]
     /// The last peer that used each slot. A promoted replica inherits its primary's.
@@ -61,10 +61,10 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     private var isTimerArmed = false
     /// The claims that arrived before this promoted replica could hand out sessions; nil once it can.
     var heldClaims: [(claim: MigrationMessage, peer: String)]?
-    /// Both are nil unless this is a promoted replica.
+    /// The clients that have sessions in the replica. This and `willBarrier` are nil unless this is a promoted replica.
     var replicatedClients: ClientIndex?
     var willBarrier: WillBarrier?
-    /// For the postponed wills of adopted sessions.
+    /// The barrier for the postponed wills of adopted sessions.
     private(set) lazy var adoptedWillBarrier: WillBarrier = WillBarrier(hub: self.hub, failover: self.failover) {
         [broker] in
         broker.releasedWillCount
@@ -139,8 +139,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
             self.failover.promotions?.onLinkUp(peer)
             return self.onMemberLinked(peer)
         }
-        // A promoted replica waits for `failoverRecords`, so that must follow the list of its sessions that have migrated
-        // here.
+        // A promoted replica waits for `failoverRecords`, so that must follow the list of its sessions that have
+        // migrated here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
         if let promotions = self.failover.promotions {
             promotions.onLinkUp(peer)
@@ -378,7 +378,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         }
     }
 
-    /// On the link loop.
+    /// Called on the link loop when an arriving session's routes are in this node's table.
     private func onInstalled(_ migration: MigrationKey, attempt: UInt64) {
         guard self.installs[migration] == attempt else { return }
         self.installs[migration] = nil
@@ -478,7 +478,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     // MARK: Time
 
     private func setTimer() {
-        // Each round examines all migrations. With many, one would always be due, and no socket would be read.
+        // Use a fixed interval while many sessions are migrating. Each round examines all migrations, and one of them
+        // would always be due, so no socket would be read.
         guard !self.isTimerArmed, let deadline = self.core.isBusy ? .distantFuture : self.core.nextDeadline else {
             return
         }

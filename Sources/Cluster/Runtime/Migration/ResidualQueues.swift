@@ -30,10 +30,10 @@ final class ResidualQueues {
 
     private struct Chunk {
         let residualQueue: ResidualQueue
-        /// Its number in the residual queue.
+        /// The chunk's number in the residual queue.
         let number: Int
         let address: Address
-        /// The process that it was sent to, if any.
+        /// The process that the chunk was sent to, if any.
         let destination: NodeID?
         var delivery: ResidualDelivery
         var isInOutbox: Bool = false
@@ -43,7 +43,7 @@ final class ResidualQueues {
 
     private unowned let shell: MigrationShell
     private var residualQueuesByClient: [String: [ResidualQueue]] = [:]
-    /// By serial number, which is the order of their messages.
+    /// The chunks by serial number, which follows the order of their messages.
     private var chunks: [Int: Chunk] = [:]
     private var serials: [Address: Int] = [:]
     private var lastSerial: Int = ResidualQueue.finalChunk
@@ -183,7 +183,7 @@ final class ResidualQueues {
                 self.delete(serial)
                 continue
             }
-            // Until then the migration may be rolled back.
+            // The migration may be rolled back until the session has left.
             guard chunk.residualQueue.hasLeft else { continue }
             let destination: ResidualDelivery.Destination = self.state(of: chunk.destination)
             let hasFailed: Bool = chunk.delivery.hasFailed(destination, now: self.shell.loop.now)

@@ -22,7 +22,8 @@ final class RetryQueue<Key: Hashable> {
     private var newest: NIODeadline = .distantPast
     private var timer: (due: NIODeadline, task: Scheduled<Void>)?
 
-    /// - Parameter stepsPerRound: so few that they and the tasks they cause take much less time than `pause`.
+    /// - Parameter stepsPerRound: how many steps run at a time. These steps and the tasks that they cause must take
+    ///   much less time than `pause`.
     init(loop: any EventLoop, pause: TimeAmount, stepsPerRound: Int) {
         self.loop = loop
         self.pause = pause

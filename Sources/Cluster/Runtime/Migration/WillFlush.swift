@@ -16,7 +16,8 @@ final class WillFlush {
         self.hub = hub
     }
 
-    /// - Parameter claimant: is not asked, because the response to its claim follows the will on the same link.
+    /// - Parameter claimant: the node that has claimed the session. It is not asked, because the response to its claim
+    ///   follows the will on the same link.
     func flush(except claimant: String, _ body: @escaping () -> Void) {
         let peers: [String] = self.hub.peers.keys.sorted().filter { $0 != claimant }
         let request: (number: UInt64, mustWait: Bool) = self.core.begin(peers: Set(peers))

@@ -12,7 +12,7 @@ final class FormerSessions: OutletBacking {
     var gaps: Set<SegmentProgress.Gap>
     private let process: NodeID
     private let queue: OutboxQueue
-    /// The filters of those sessions; nil once the new process's table has turned out to lack some.
+    /// The filters of the former sessions; nil once the new process's table has turned out to lack some.
     private var filters: [[UInt8]]?
 
     init(of process: NodeID, filters: [[UInt8]], outlet: PeerOutlet, queue: OutboxQueue, gaps: Set<SegmentProgress.Gap>)

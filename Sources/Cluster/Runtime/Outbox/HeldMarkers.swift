@@ -3,7 +3,7 @@ import NIOCore
 /// Keeps this node's migration markers behind the messages that a `MergeWait` delays. A session that leaves the
 /// returning member would otherwise receive newer messages first.
 struct HeldMarkers {
-    /// Well below the time for which the source waits for markers.
+    /// The longest that a marker is held. It is well below the time for which the source waits for markers.
     private static let timeMax: TimeAmount = .seconds(2)
 
     private struct Marker {

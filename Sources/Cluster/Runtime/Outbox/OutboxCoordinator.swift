@@ -16,9 +16,9 @@ import Support
 /// *redirected* to the other nodes, where only that member's former sessions accept it. A *gap* is a place that a
 /// redirection cannot reach, such as an absent member or a pending promotion.
 ///
-/// The invariant: a segment is deleted only when its member has confirmed it or will never receive it, and no gap is
-/// left that its last routing has missed (`SegmentProgress`). No timeout deletes one. Sessions drop the resulting
-/// duplicates by their message identities.
+/// The invariant: a segment is deleted only when its member has confirmed it or will never receive it, and its last
+/// routing has missed no gap (`SegmentProgress`). No timeout deletes a segment. Sessions drop the resulting duplicates
+/// by their message identities.
 ///
 /// In the ordinary case, the peer confirms messages in time, and the lane only refers to the link's buffers. Nothing is
 /// written. An outage proceeds as follows:
@@ -42,7 +42,7 @@ import Support
 /// Owned by the link loop.
 final class OutboxCoordinator {
     private static let reviewInterval: TimeAmount = .milliseconds(100)
-    /// How long the frequent reviews continue after an event. Those of the heartbeat suffice afterwards.
+    /// How long the frequent reviews continue after an event. Afterwards, one review per heartbeat is enough.
     private static let reviewPeriod: TimeAmount = .seconds(5)
     /// How much memory a node without a disk uses for messages whose share groups have no known members.
     private static let unassignedBytesMax: Int = 32 << 20
@@ -61,7 +61,7 @@ final class OutboxCoordinator {
     /// The member that is being added, if its sessions were adopted while it was running.
     var returningMember: NodeID?
     private var isStarted: Bool = false
-    /// Messages beyond `unassignedBytesMax` since the last review.
+    /// The number of messages that were dropped since the last review because they exceeded `unassignedBytesMax`.
     private var unassignedLost: Int = 0
     private var lastEvent: NIODeadline = .distantPast
     private var nextReview: (due: NIODeadline, task: Scheduled<Void>)?
@@ -100,7 +100,8 @@ final class OutboxCoordinator {
         if self.members.roster != MemberRoster() { self.failover.broker?.enableReconciliation() }
     }
 
-    /// Uses the stored routes for the members whose own have not arrived. Call it before clients are accepted.
+    /// Uses the stored routes for the members whose subscription tables have not arrived. Call it before clients are
+    /// accepted.
     func start() {
         self.isStarted = true
         for peer in self.hub.peers.values { self.useStoredRoutes(for: peer) }
@@ -117,7 +118,8 @@ final class OutboxCoordinator {
 
     /// A peer's stored routes have been added to this node's.
     ///
-    /// - Parameter members: may have persistent sessions, and have never sent their tables to this process.
+    /// - Parameter members: the members that may have persistent sessions, and have never sent their tables to this
+    ///   process.
     func onRoutesFetched(for members: [NodeID]) {
         for member in members where !self.failover.core.isSuperseded(member) {
             let peer = self.hub.peers[member.name]
@@ -325,7 +327,7 @@ final class OutboxCoordinator {
 
     // MARK: Review
 
-    /// Brings lanes and segments in line with the cluster. Call it at every heartbeat.
+    /// Updates the lanes and segments to match the state of the cluster. Call it at every heartbeat.
     func review() {
         guard self.isStarted, !self.hub.isStopping else { return }
         self.count(

@@ -14,7 +14,8 @@ final class OutboxLane: OutletBacking {
     }
 
     let outlet: PeerOutlet
-    /// Unlike the outlet's name, it stays the same when a promoted replica takes over.
+    /// The member that the messages are for. Unlike the outlet's name, it stays the same when a promoted replica takes
+    /// over.
     var member: NodeID
     /// The links have no state for the member, so all of its messages are diverted.
     var isParked: Bool = false
@@ -56,9 +57,10 @@ final class OutboxLane: OutletBacking {
     func onTaken(_ records: ByteBuffer) {
         self.track(records)
         self.storedPendingBytes = 0
-        // No publisher waits for a will, so nothing else would store it.
+        // Store the records now, because no publisher waits for a will, so nothing else would cause a will to be
+        // stored.
         if self.outlet.isAbsent, self.outlet.awaitedUntil == nil { self.storeTracked() }
-        // Backpressure begins at half of the link's limit.
+        // Divert at three quarters of the link's limit, which is above the half at which backpressure begins.
         if self.linkBytes > self.linkBytesMax / 4 * 3 {
             self.storeTracked()
             self.outlet.isDiverted = true
@@ -140,7 +142,7 @@ final class OutboxLane: OutletBacking {
         self.outlet.isDiverted = self.queue.segments.contains { $0.lane === self && $0.progress.isQueued }
     }
 
-    /// The link's copies no longer count, and the outlet's positions start again.
+    /// Treats the link's copies of the messages as lost, and restarts the outlet's numbering at `position`.
     func rewind(to position: UInt64) {
         self.divert()
         for segment in self.queue.segments where segment.lane === self {

@@ -4,15 +4,15 @@ import NIOCore
 
 /// Consecutive messages of the outbox, which are read, sent and deleted together.
 final class OutboxSegment {
-    /// Nil if it is only in memory.
+    /// The segment's number in storage; nil if the segment is only in memory.
     fileprivate let number: UInt64?
     fileprivate(set) var progress: SegmentProgress
     fileprivate(set) var count: Int = 0
     fileprivate(set) var bytes: Int = 0
-    /// Nil if only the storage has them.
+    /// The segment's records; nil if they are only in storage.
     fileprivate(set) var records: ByteBuffer?
     fileprivate var isOpen: Bool = false
-    /// The lane to its member, if there is one.
+    /// The lane to the segment's member, if there is one.
     weak var lane: OutboxLane?
 
     fileprivate init(number: UInt64?, _ progress: SegmentProgress) {
@@ -67,7 +67,8 @@ final class OutboxQueue {
         return segment
     }
 
-    /// An open segment stays in memory, so that a link can catch up with its publishers.
+    /// The segment to which new messages are added. An open segment stays in memory, so that a link can catch up with
+    /// its publishers.
     private func openSegment(_ progress: SegmentProgress, lane: OutboxLane?) -> OutboxSegment {
         if let last: OutboxSegment = self.segments.last(where: { $0.lane === lane }), last.isOpen {
             if last.progress.extend(by: progress) { return last }

@@ -14,7 +14,7 @@ final class OutboxSender {
     private unowned let hub: LinkHub
     private let queue: OutboxQueue
     private let router: OutboxRouter
-    /// Reads and route changes that are awaited.
+    /// The number of storage reads and route changes that the sender is waiting for.
     private var waits: Int = 0
     private var redirectedBytes: Int = 0
 

@@ -2,7 +2,7 @@ import DunlinClusterCore
 
 /// The part of a node's outbox that is for one member.
 package struct OutboxStatus: Codable, Equatable, Sendable {
-    /// Empty for messages that are being reassigned within share groups.
+    /// The member's name; empty for messages that are being reassigned within share groups.
     package var member: String
     /// The member is absent and may have persistent sessions, so new messages for them are stored.
     package var waiting: Bool
@@ -11,7 +11,7 @@ package struct OutboxStatus: Codable, Equatable, Sendable {
 }
 
 extension OutboxCoordinator {
-    /// By member.
+    /// One entry for each member, sorted by name.
     var status: [OutboxStatus] {
         var parts: [String: OutboxStatus] = [:]
         for member in self.members.missing where self.isDurable {

@@ -12,7 +12,8 @@ final class OutboxTransfer {
     private let host: NIOLoopBound<FailoverCoordinator>
     private var moving: (segment: OutboxSegment, isStored: Flag)?
 
-    /// The host cannot call back, because the promoted replica's loop may end first.
+    /// Set by the host once it has stored a segment. The host cannot call back, because the promoted replica's loop may
+    /// end first.
     private final class Flag: Sendable {
         let value: Atomic<Bool> = Atomic(false)
     }
@@ -48,7 +49,8 @@ final class OutboxTransfer {
                 let shift: Int64 = Int64(clamping: host.value.hub.host.clocks.monotonic) - Int64(clamping: now)
                 MessageRecord.shiftExpiry(in: &records, by: shift)
                 var progress = SegmentProgress(label: label)
-                // The host may still route these jobs to the promoted replica, which would return them without end.
+                // The host may still route these share group messages to the promoted replica, which would return them
+                // endlessly.
                 if progress.hasOnlyUnassignedJobs { progress.postpone(during: outbox.members.gaps) }
                 outbox.queue.append(records, progress)
                 outbox.whenStored { isStored.value.store(true, ordering: .releasing) }

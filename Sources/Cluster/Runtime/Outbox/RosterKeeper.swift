@@ -47,7 +47,7 @@ final class RosterKeeper {
     /// Whether a peer's outbox has messages.
     var expectsRedirections: Bool { !self.peersWithMessages.isEmpty }
 
-    /// Where sessions may be that this node cannot reach.
+    /// The nodes and promoted replicas that may have sessions, but that this node cannot reach.
     var gaps: Set<SegmentProgress.Gap> {
         let core: FailoverCore = self.failover.core
         let promotions: Set<NodeID> = core.pendingPromotions.union(
@@ -87,14 +87,15 @@ final class RosterKeeper {
         self.doubted[peer.name] = members.isEmpty ? nil : (members, self.hub.loop.now + Self.returnGracePeriod)
     }
 
-    /// Gossip may still list a member that failed just before this node started, and the report will not be repeated.
+    /// Whether this node knows enough about the member to ignore a peer's report. Being a peer is not enough: gossip
+    /// may still list a member that failed just before this node started, and the report will not be repeated.
     private func hasOwnObservation(of node: NodeID) -> Bool {
         guard let peer = self.hub.peers[node.name] else { return false }
         return peer.epoch != node.epoch || peer.incoming != nil || peer.table.sequence > 0
             || self.failover.outbox?.routeExchange.hasReceivedTable(of: node) != false
     }
 
-    /// Applies what the links and failovers have shown.
+    /// Updates the roster from the state of the links and from completed failovers.
     func update() {
         let now: NIODeadline = self.hub.loop.now
         self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
@@ -119,7 +120,8 @@ final class RosterKeeper {
         self.storage.set(Self.settingName, to: self.roster.text)
     }
 
-    /// The adopted sessions receive the messages anyway, so the outbox must leave most of the disk to them.
+    /// Whether the outbox may keep storing messages for a member whose sessions were recovered. The adopted sessions
+    /// receive the messages anyway, so the outbox must leave most of the disk to them.
     private func hasRoom(afterWaiting time: TimeAmount) -> Bool {
         let bytes: Int = self.failover.outbox?.queue.bytes ?? 0
         return !self.storage.isFull && bytes <= self.storage.freeBytes / 2

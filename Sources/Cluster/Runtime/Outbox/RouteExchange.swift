@@ -20,7 +20,7 @@ final class RouteExchange {
     private unowned let hub: LinkHub
     /// The last process of each member whose table has arrived.
     private var tables: [String: UInt64] = [:]
-    /// By peer, for those that understand requests.
+    /// The latest request to each peer that supports these requests.
     private var requests: [String: Request] = [:]
 
     init(_ outbox: OutboxCoordinator, hub: LinkHub) {
@@ -42,8 +42,8 @@ final class RouteExchange {
         self.request()
     }
 
-    /// - Parameter register: given at startup, when any member may have just failed. Gossip may still list such a
-    ///   member as alive, or omit it because it is suspected.
+    /// - Parameter register: the member register, which is passed at startup, when any member may have just failed.
+    ///   Gossip may still list such a member as alive, or omit it because it is suspected.
     func request(forAllIn register: MemberRegister? = nil) {
         let hub = self.hub
         let members = hub.peers.values.filter { !$0.name.isPromotedReplicaName }

@@ -11,7 +11,7 @@ final class StoredRoutes {
 
     private let storage: OutboxStorage
     private var interests: [[UInt8]: UInt8] = [:]
-    /// The filters that may be obsolete; nil for all.
+    /// The filters that may be obsolete; nil if all of them may be.
     private var doubtful: Set<[UInt8]>?
     private var added: UInt64 = 0
     private var written: UInt64 = 0
@@ -78,7 +78,8 @@ final class StoredRoutes {
         self.doubtful = []
     }
 
-    /// Escapes all but ASCII, because Swift treats some different filters as equal strings.
+    /// The name of the setting that stores a filter. Bytes outside ASCII are escaped, because Swift treats some
+    /// different filters as equal strings.
     private static func name(of filter: [UInt8]) -> String {
         filter.reduce(into: Self.prefix) { (name: inout String, byte: UInt8) in
             if byte < 0x80, byte != UInt8(ascii: "%") {

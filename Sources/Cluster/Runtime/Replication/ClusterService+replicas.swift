@@ -140,7 +140,8 @@ extension ClusterService.Links {
 
     /// Tells other primaries to stop waiting for this node. Its own replica nodes stay until the end.
     func beginEndingReplication() {
-        // Losing the replicas would store the delivery histories. Do so now, so that the last batch includes them.
+        // Sessions store their ledgers when the replicas are lost. Make them do so now, so that the last batch includes
+        // the ledgers.
         if self.replication != nil { self.failover.onDisturbance() }
         self.failover.hostedReplicas?.dismissPrimaries()
         self.replication?.keepMembers()

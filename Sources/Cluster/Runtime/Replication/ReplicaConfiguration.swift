@@ -13,7 +13,7 @@ package struct ReplicaConfiguration: Sendable, Hashable {
     package var directory: String?
     /// The boot epoch whose sessions the node found in its storage at startup; 0 for none.
     package var lastBootEpoch: UInt64 = 0
-    /// The last batch in its storage at startup. A replica that has later ones must not be discarded.
+    /// The last batch in the node's storage at startup. A replica that has later batches must not be discarded.
     package var lastBatch: UInt64 = 0
 
     package init(
@@ -33,11 +33,11 @@ package struct ReplicaConfiguration: Sendable, Hashable {
 
 /// How a node handles messages that need an acknowledgement while no replica is in sync.
 package enum WithoutReplica: String, Sendable, CaseIterable {
-    /// It acknowledges them although only it has them, and logs and counts that.
+    /// The node acknowledges the messages although no other node has them, and logs and counts that.
     case degrade
-    /// It acknowledges nothing until a replica has it.
+    /// The node acknowledges a message only when a replica has it.
     case wait
-    /// It rejects them after a short wait.
+    /// The node rejects the messages after a short wait.
     case reject
 }
 
@@ -46,7 +46,7 @@ extension ReplicaConfiguration {
     static let zoneTag = "zone"
     static let storageTag = "storage"
     static let lastBootEpochTag = "after"
-    /// Not among `tagNames`, as that would reject configurations that earlier releases accept.
+    /// This tag is not in `tagNames`, because listing it would reject configurations that earlier releases accept.
     static let lastBatchTag: String = "after-batch"
 
     /// The names of the tags that `tags` may have.

@@ -3,9 +3,9 @@ package struct ReplicaStatus: Sendable, Equatable {
     /// A node that has a replica of this node, or is receiving one.
     package struct ReplicaNode: Sendable, Equatable {
         package var name: String
-        /// It has everything that this node has acknowledged.
+        /// The replica node has everything that this node has acknowledged.
         package var isInSync: Bool
-        /// The last batch that it has.
+        /// The last batch that the replica node has.
         package var batch: UInt64
 
         package init(name: String, isInSync: Bool, batch: UInt64) {
@@ -48,7 +48,7 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var wanted = 0
     /// The last batch that this node has stored.
     package var batch: UInt64 = 0
-    /// By name.
+    /// This node's replica nodes, sorted by name.
     package var replicaNodes: [ReplicaNode] = []
     /// The in-sync replicas span fewer zones than they could.
     package var lacksZones: Bool = false

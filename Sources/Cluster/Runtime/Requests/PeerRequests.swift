@@ -71,7 +71,7 @@ final class PeerRequests: LinkRequestHandler {
     }
 
     func onLinkUp(_ name: String) {
-        // These were sent on an earlier link, so their responses cannot arrive.
+        // End the requests that were sent on an earlier link, because their responses cannot arrive.
         for number in self.fullTimeoutRequests where self.requests[number]?.unresponsive.contains(name) == true {
             self.finish(number)
         }

@@ -5,9 +5,9 @@ package import NIOCore
 package struct PeerResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case response(ByteBuffer)
-        /// It did not respond in time.
+        /// The node did not respond in time.
         case unresponsive
-        /// There is no link to it.
+        /// There is no link to the node.
         case unlinked
     }
 

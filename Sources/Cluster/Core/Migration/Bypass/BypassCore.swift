@@ -1,4 +1,5 @@
-/// Decides when a claim may rely on `ClientLocationTable` instead of an unresponsive peer's response. This is a *bypass*.
+/// Decides when a claim may rely on `ClientLocationTable` instead of an unresponsive peer's response. This is a
+/// *bypass*.
 ///
 /// The table is complete for a peer that has listed its sessions and awaits this node's response before it accepts a
 /// client. If two nodes bypassed each other, a client that moves between them would not find its session. A node

@@ -136,7 +136,7 @@ extension LinkHub {
 
     /// Ends the links with a peer.
     ///
-    /// - Returns: the sender, with all that the peer has not acknowledged.
+    /// - Returns: the sender, with every message that the peer has not acknowledged.
     private func end(_ peer: LinkPeer) -> LinkSender {
         self.peers[peer.name] = nil
         if let time = peer.outgoing.lastAcknowledged {
@@ -148,7 +148,7 @@ extension LinkHub {
         self.subscriptionBarrier.review()
         let sender = peer.outgoing.stopAndKeep()
         var counted = peer.statisticsNow
-        // The sender is kept with its counters.
+        // Omit the sender's counters, because the sender is retained and keeps them.
         counted.sender = LinkSender.Counters()
         self.past.addCounters(of: counted)
         return sender
@@ -211,10 +211,11 @@ extension LinkHub {
         }
     }
 
-    /// Adds messages that were queued for a gone member's replacement to the member's own backlog, in case it returns.
+    /// Adds messages that were queued for an absent member's promoted replica to the member's own backlog, in case the
+    /// member returns.
     func keep(_ records: ByteBuffer, for primary: NodeID) {
         guard self.absentPeers[primary.name]?.epoch == primary.epoch else { return }
-        // The replacement has these messages, so a full backlog must not count them as lost.
+        // The promoted replica has these messages, so a full backlog must not count them as lost.
         guard self.absentPeers[primary.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else {
             return
         }
@@ -250,7 +251,7 @@ extension LinkHub {
             receiver: LinkReceiver(stream: position.stream, highest: position.sequence),
             table: PeerTable(),
             sender: nil,
-            // Each failover has a name of its own, so those positions would accumulate.
+            // The positions of promoted replicas must expire. Each has a new name, so they would otherwise accumulate.
             until: position.name.isPromotedReplicaName
                 ? self.loop.now + self.configuration.absenceGrace : .distantFuture
         )
@@ -274,7 +275,7 @@ extension LinkHub {
             isInOutbox: peer.outlet?.backing != nil
         )
         guard disposal != .storedElsewhere else { return }
-        // While the member might have returned, no other group member could receive these.
+        // These messages could not go to other group members as long as the member might return.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
         // An outbox releases a backlog only if no persistent session needs it. Retained messages are synchronized.

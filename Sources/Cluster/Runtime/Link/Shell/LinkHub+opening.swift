@@ -79,7 +79,7 @@ extension LinkCredentials {
         return [try NIOSSLClientHandler(context: opening.context, serverHostname: nil)]
     }
 
-    /// How to open a connection; nil without protection.
+    /// The TLS context with which to open a connection; nil if links do not use TLS.
     func opening(_ choice: LinkKeyChoice) -> Opening? {
         // There may be fewer keys now than when the index was chosen. Use the first one then.
         self.openings.indices.contains(choice.index) ? self.openings[choice.index] : self.openings.first

@@ -18,7 +18,7 @@ package final class LinkHub {
     /// The hub retains these delegates, so they must not retain the hub. They are set before it listens.
     var admission: (any LinkAdmission)?
     var lifecycle: (any PeerLifecycle)?
-    /// When removed peers last confirmed anything; nil unless a failover replay needs that.
+    /// When each removed peer last acknowledged anything; nil unless failover replay needs these times.
     var lastContacts: [NodeID: NIODeadline]?
     private(set) lazy var retainedFetcher: RetainedFetcher = RetainedFetcher(self)
     var routePolicy: (any PeerRoutePolicy)?
@@ -40,7 +40,7 @@ package final class LinkHub {
     var onDeferredDeath: () -> Void = {}
     /// Called when a link to a member is up, or a member has opened a replication connection.
     var onConnected: () -> Void = {}
-    /// Whether peers are sent *held* for messages that are here and not yet replicated.
+    /// Whether peers are sent `held` frames for messages that have arrived here and are not replicated yet.
     var reportsHeld = false
     /// The peer that has links to the most other members, according to its latest hello. It matters only at startup.
     var mostLinked = (peer: "", count: 0)
@@ -60,10 +60,11 @@ package final class LinkHub {
     var refusals: RefusalHistory = RefusalHistory()
     var rejection: LinkRejection = LinkRejection()
     var failureCounts = LinkFailures()
-    /// Counters of links that are closed for good, so that totals never fall.
+    /// The counters of links that are closed permanently, so that totals never decrease.
     var past = LinkStatistics()
     private var heartbeat: AlignedTimer?
-    /// Lies on the 200 ms grid of the broker's own timers, so that they share their wake-ups with those of the links.
+    /// The origin of the links' timers. It is aligned to the 200 ms interval of the broker's timers, so that both share
+    /// their wake-ups.
     private let timerOrigin: NIODeadline
     private var lastStream: UInt64 = 0
     private(set) lazy var subscriptionBarrier = SubscriptionBarrier(self)
@@ -204,7 +205,7 @@ package final class LinkHub {
         self.configuration.epoch = epoch
     }
 
-    /// Starts a new sequence space. The numbers grow until the process ends.
+    /// Returns the number of a new message stream. Stream numbers increase for the life of the process.
     func nextStream() -> UInt64 {
         self.lastStream += 1
         return self.lastStream

@@ -29,7 +29,8 @@ struct LinkInput {
     }
 
     mutating func receive(_ bytes: ByteBuffer) {
-        // On a busy connection, some part of a segment can always be left over.
+        // Free the bytes that were already read. A busy connection may always leave part of a segment, so the buffer
+        // may never become empty.
         if self.received.readableBytes > 0, self.received.readerIndex > 0 {
             self.received = ByteBuffer(bytes: self.received.readableBytesView)
         }

@@ -23,17 +23,18 @@ package final class LinkPeer {
     var oldRoutes: [TableChange] = []
     /// For a promoted replica, the routes of its primary.
     var primaryInterests: [[UInt8]: UInt8] = [:]
-    /// Whether it has a data directory; nil until it has said so.
+    /// Whether the peer has a data directory; nil until it has reported that.
     var hasStorage: Bool?
-    /// Its process is proven dead.
+    /// The peer's process is proven dead.
     var isDead = false
-    /// Gossip has declared it dead. That takes effect when this task runs, or when the link breaks.
+    /// Set if gossip has declared the peer dead. The declaration takes effect when this task runs, or when the link
+    /// breaks.
     var deferredDeath: Scheduled<Void>?
-    /// Its initial control messages have arrived. Set by the layer that interprets them.
+    /// The peer's initial control messages have arrived. `FailoverCoordinator` sets this.
     var hasAnnouncedState = false
     var statistics = LinkStatistics()
     var clock = PeerClock()
-    /// Its clock skew has been logged.
+    /// The peer's clock skew has been logged.
     var isClockReported = false
 
     init(
@@ -53,7 +54,7 @@ package final class LinkPeer {
         self.departedShares = DepartedShares(table: table.all)
     }
 
-    /// The broker's side of the peer.
+    /// The buffer in which the broker collects messages for the peer.
     var outlet: PeerOutlet { self.outgoing.outlet }
 
     /// The incoming link is closed. Any snapshot or response in flight is lost.

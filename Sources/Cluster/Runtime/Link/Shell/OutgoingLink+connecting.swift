@@ -61,7 +61,7 @@ extension OutgoingLink {
         (error as? IOError)?.errnoCode == ECONNREFUSED
     }
 
-    /// The credentials with which the current connection is opened; nil without protection.
+    /// The credentials with which the current connection is opened; nil if it does not use TLS.
     var opening: LinkCredentials.Opening? { self.credentials.opening(self.keyChoice) }
 
     /// TLS or the socket has failed. After a failed handshake, another key is tried if there is one, and otherwise the

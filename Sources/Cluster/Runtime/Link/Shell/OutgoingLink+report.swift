@@ -39,7 +39,7 @@ extension OutgoingLink {
     /// connection or the kernel does not tell.
     var roundTripMicroseconds: EventLoopFuture<Int?> {
         #if os(Linux)
-        // Through a relay, it would be only the time to the relay.
+        // A relayed link has no round-trip time, because the kernel measures only the connection to the relay.
         if self.phase == .up, self.via == nil, let provider = self.channel as? any SocketOptionProvider {
             return provider.getTCPInfo().map { Int($0.tcpi_rtt) }.recover { _ in nil }
         }
@@ -65,7 +65,8 @@ extension OutgoingLink {
     }
 
     static func report(lost: Int, for name: String, _ hub: LinkHub) {
-        // A promoted replica has no publishers. Its wills and jobs remain with its primary or its host.
+        // A promoted replica loses nothing, because it has no publishers. Its wills and share group messages remain
+        // with its primary or its host.
         guard lost > 0, !hub.configuration.name.isPromotedReplicaName else { return }
         hub.logger.warning(
             "dropped messages queued for a peer that has left or is unreachable",

@@ -126,7 +126,7 @@ extension OutgoingLink {
     func gatherDeferred() {
         guard self.isDrainScheduled, self.isSending, let feed = self.feed else { return }
         let table: OwnTable = self.hub.ownTable
-        // After a failure it is still in the sender, like everything else that the peer has not acknowledged.
+        // An error can be ignored, because unsent messages stay in the sender with all other unacknowledged ones.
         _ = try? feed.fill(from: &self.sender, table: table, includesRetained: false, now: self.hub.loop.now)
     }
 

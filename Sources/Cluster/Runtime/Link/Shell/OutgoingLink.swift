@@ -61,7 +61,7 @@ package final class OutgoingLink: LinkInitiator {
     var failedHandshakes: Int = 0
 
     // The current connection.
-    /// The member that relays it; nil if it is direct or there is none.
+    /// The member that relays the connection; nil if the connection is direct or there is none.
     private(set) var via: String?
     private(set) var channel: (any Channel)?
     private var handler: OutgoingLinkHandler?
@@ -80,7 +80,8 @@ package final class OutgoingLink: LinkInitiator {
     private(set) var bytesSent: UInt64 = 0
 
     /// - Parameters:
-    ///   - sender: holds what earlier links left unacknowledged, also those from before a restart of the peer.
+    ///   - sender: holds the unacknowledged messages of earlier links, including those from before a restart of the
+    ///     peer.
     ///   - takenBefore: how many messages the sender had taken before the outlet began to count.
     init(
         name: String,
@@ -366,7 +367,7 @@ package final class OutgoingLink: LinkInitiator {
         self.replacement.take()?.channel.close(promise: nil)
         self.endDeathCheck()
         if self.phase == .up {
-            // If this cannot be sent any more, the peer misses only the reason.
+            // An error can be ignored, because the peer misses only the reason for closing.
             try? self.feed?.send(.close(.stopping))
         }
         self.forgetConnection()

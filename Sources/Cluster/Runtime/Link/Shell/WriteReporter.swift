@@ -10,7 +10,7 @@ final class WriteReporter {
 
     private unowned let link: IncomingLink
     private let peer: LinkPeer
-    /// The end of the latest batch with a retained message.
+    /// The last sequence number of the latest batch that has a retained message.
     private var lastRetained: UInt64 = 0
     private var isTimerArmed: Bool = false
 

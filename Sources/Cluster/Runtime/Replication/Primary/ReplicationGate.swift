@@ -7,7 +7,7 @@ final class ReplicationGate: Sendable {
     private struct State {
         /// Bytes that were handed over and that the link loop has not taken yet.
         var untaken = 0
-        /// Too much is unconfirmed.
+        /// The replicas have too many unconfirmed bytes.
         var isFull = false
         var waiting: CheckedContinuation<Void, Never>?
         /// The last released batch; nil while acknowledgements wait for no replica.

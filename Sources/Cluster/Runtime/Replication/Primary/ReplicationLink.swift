@@ -148,7 +148,7 @@ final class ReplicationLink: LinkInitiator {
 
     // MARK: Receiving
 
-    /// `ReplicaSender` detects an unresponsive replica node.
+    /// Does nothing, because `ReplicaSender` detects an unresponsive replica node.
     func onHeard() {}
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {

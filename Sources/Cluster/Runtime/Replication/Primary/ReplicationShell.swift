@@ -322,7 +322,7 @@ final class ReplicationShell {
         self.hub.logger.log(level: level, "no in-sync replica; \(consequence)", metadata: self.lastChange)
     }
 
-    /// Excludes the replicas that this node holds for others. Nil until replication has begun.
+    /// The replication status, without the replicas that this node holds for others; nil until replication has begun.
     var status: ReplicaStatus? {
         guard self.hasBegun else { return nil }
         var status = ReplicaStatus()

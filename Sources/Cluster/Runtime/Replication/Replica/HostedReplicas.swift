@@ -47,7 +47,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
         }
     }
 
-    /// Leaves time for the sync itself to finish within a second of the write.
+    /// How long after a write the sync begins. It leaves time for the sync to finish within a second of the write.
     private static let syncDelay: TimeAmount = .milliseconds(750)
 
     private let loop: any EventLoop
@@ -110,7 +110,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// A primary has opened a connection, and waits for this node to report its position.
     func onConnected(_ link: IncomingLink, from primary: String, epoch: UInt64) {
-        // The primary reconnects at once.
+        // Refuse the connection while the primary's replica is being detached. The primary reconnects at once.
         guard !self.detaching.contains(primary) else { return link.close(.superseded) }
         let entry =
             self.primaries[primary]
@@ -170,7 +170,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
             }
             self.confirmLate(entry)
         case .compare(let page):
-            // Pages arrive at the primary's pace. Those that a slow disk must skip come again in the next pass.
+            // Skip the page if a slow disk is still comparing the previous one. The next pass covers the skipped keys.
             guard !entry.isComparing else { break }
             entry.isComparing = true
             let bound = NIOLoopBound(entry, eventLoop: self.loop)
@@ -200,8 +200,8 @@ final class HostedReplicas: ReplicationLaneReceiver {
         }
     }
 
-    /// An idle primary sends no batch to refuse, so it is told of a full disk. Its replica is deleted when it
-    /// reconnects.
+    /// Tells the primaries if the disk is nearly full, because an idle primary sends no batch that could be refused.
+    /// Each replica is deleted when its primary reconnects.
     func onHeartbeat() {
         guard self.spaceMonitor.shortage == .diskShort else { return }
         for entry in self.primaries.values where entry.receiver.isComplete {
@@ -226,8 +226,8 @@ final class HostedReplicas: ReplicationLaneReceiver {
         }
     }
 
-    /// Whether a primary that has just died was replicating to this node until the end. A primary waits `responseTimeout`
-    /// for an unresponsive replica node before it continues without it.
+    /// Whether a primary that has just died was replicating to this node until the end. A primary waits
+    /// `responseTimeout` for an unresponsive replica node before it continues without it.
     func wasReplicatingRecently(_ primary: String) -> Bool {
         guard let heard = self.primaries[primary]?.lastHeard else { return false }
         return self.loop.now - heard < ReplicaSender.Limits().responseTimeout
@@ -235,7 +235,8 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// A primary reports that another node has a replica of everything up to this batch.
     ///
-    /// - Parameter resumesSessions: whether it has the sessions of its previous process, and continues that one's batch numbers.
+    /// - Parameter resumesSessions: whether the primary has the sessions of its previous process, and continues the
+    ///   batch numbers of that process.
     func noteOtherReplicaNode(of primary: NodeID, resumesSessions: Bool, _ batch: UInt64) {
         // While the primary is connected, the replica here is still being updated. The connection of an earlier process
         // does not count: after a power failure it can appear open for minutes.
@@ -245,7 +246,8 @@ final class HostedReplicas: ReplicationLaneReceiver {
             self.batch(of: primary.name) <= batch
         else { return }
         RecoveryBranch.supersededReplicaDeleted.mark()
-        // Kept on disk, it would be promoted after a restart, with sessions and wills that are long obsolete.
+        // If the replica stayed on disk, it would be promoted after a restart, with sessions and wills that are long
+        // obsolete.
         self.remove(entry, of: primary.name)
     }
 

@@ -48,7 +48,7 @@ struct ReplicaBacklog: Sendable {
     }
 
     /// - Parameter isOfCompleteReplica: the replica is complete. Only then do clients wait for the batch.
-    /// - Returns: its number for `onWritten`.
+    /// - Returns: the batch's number for `onWritten`.
     mutating func add(_ batch: ReplicaReceiver.Batch, isOfCompleteReplica: Bool, now: NIODeadline) -> UInt64 {
         var bytes = (batch.changes.count + 1) * Self.changeBytes
         var clients: [UInt64] = []
@@ -88,7 +88,7 @@ struct ReplicaBacklog: Sendable {
 
     /// The store has finished all batches up to this one.
     ///
-    /// - Returns: whether it was confirmed before.
+    /// - Returns: whether this batch had already been confirmed to the primary.
     @discardableResult
     mutating func onWritten(_ number: UInt64) -> Bool {
         var wasConfirmed = false
@@ -108,7 +108,7 @@ struct ReplicaBacklog: Sendable {
     /// Whether an unwritten batch contains a session for the client.
     func hasSession(of client: UInt64) -> Bool { self.counts[client] != nil }
 
-    /// All such clients.
+    /// The hashes of all clients that have sessions in unwritten batches.
     var clients: some Sequence<UInt64> { self.counts.keys }
 
     private mutating func forgetClients(of entry: Entry) {

@@ -45,7 +45,7 @@ struct ReplicaGenerations: Sendable {
         // Mutate in place, because a second reference would make each batch copy the replica's dictionaries.
         try await self.newest?.apply(batch, shift: shift)
         guard batch.isLast else { return true }
-        // Otherwise a power failure could leave no complete replica.
+        // Sync the new replica before the older one is deleted, or a power failure could leave no complete replica.
         if self.older != nil { try await self.newest?.storage.write([], isDurable: true) }
         await self.deleteOlder()
         return true
@@ -154,7 +154,7 @@ struct ReplicaGenerations: Sendable {
         return await Self.group(replicas, in: root, logger)
     }
 
-    /// Sorts replicas by primary. One that was promoted is not superseded by a later one.
+    /// Groups replicas by primary. A replica that was promoted is detached, so that a later one does not supersede it.
     static func group(_ replicas: [StoredReplica], in root: String?, _ logger: Logger) async -> [ReplicaGenerations] {
         var byPrimary: [String: [StoredReplica]] = [:]
         for replica in replicas {

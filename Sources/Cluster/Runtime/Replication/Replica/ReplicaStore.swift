@@ -17,8 +17,8 @@ import Synchronization
 ///
 /// Batches are written without a sync. `HostedReplicas` schedules one within a second.
 ///
-/// A failure is reported as the `ReplicaRefusal` to send to the primary, and the remaining batches of that generation are
-/// ignored:
+/// A failure is reported as the `ReplicaRefusal` to send to the primary, and the remaining batches of that generation
+/// are ignored:
 /// - A comparison finds a difference, or the database is corrupt. The result is `different`, and the primary rebuilds
 ///   the replica here at once.
 /// - A write fails and the disk is nearly full. All replicas of the primary are deleted, because this node needs the
@@ -77,7 +77,7 @@ final class ReplicaStore: Sendable {
     /// The metadata of the complete replica.
     var completeHeader: ReplicaHeader? { self.lastComplete.withLock { $0?.header } }
 
-    /// For the simulator, which carries it over to the next process.
+    /// The storage of the complete replica. The simulator carries it over to the next process.
     var completeStorage: (any Storage)? { self.lastComplete.withLock { $0?.storage } }
 
     /// The clients that have sessions in the complete replica.
@@ -166,7 +166,8 @@ final class ReplicaStore: Sendable {
         await replicas.close()
     }
 
-    /// A replica that cannot be synced is kept, because its primary may already be dead.
+    /// Syncs the replicas to disk, and returns whether that has succeeded. A replica that cannot be synced is kept,
+    /// because its primary may already be dead.
     private func sync(_ replicas: ReplicaGenerations) async -> Bool {
         do {
             // A fault of the previous replica must not keep the new one from being built.

@@ -15,7 +15,8 @@ extension StoredReplica {
     ///
     /// - Parameters:
     ///   - root: the folder of all replicas; nil if they are in memory.
-    ///   - keepsWills: its primary may have discarded its own, relying on a promotion that did not finish.
+    ///   - keepsWills: whether the replica keeps its wills. The primary may have discarded its own, relying on a
+    ///     promotion that did not finish.
     /// - Returns: nil if that fails, which is logged.
     func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredReplica? {
         var header: ReplicaHeader = self.header
@@ -38,7 +39,8 @@ extension StoredReplica {
                 storage = try await SQLiteStorage.open(directory: new)
                 directory = new
             }
-            // Otherwise the node that has the sessions now is responsible for their wills.
+            // Delete the wills unless they are to be kept, because the node that now has the sessions is responsible
+            // for them.
             while !keepsWills, case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty
             {
                 try await storage.write(wills.map { .delete($0.key) }, isDurable: false)

@@ -72,7 +72,8 @@ struct StoredReplica: Sendable {
     private(set) var storage: any Storage
     /// Nil if the replica is in memory.
     let directory: String?
-    /// Its database has been repaired, so it may lack anything. It claims no batch, and is merged with any other copy.
+    /// The replica's database has been repaired, so any data may be missing. The replica reports batch 0, and is merged
+    /// with any other copy.
     private(set) var wasRepaired = false
     /// The sessions' numbers and the hashes of their clients.
     private var sessions: [UInt64: UInt64] = [:]
@@ -110,7 +111,7 @@ struct StoredReplica: Sendable {
         do {
             self.storage = try await SQLiteStorage.openShrinkable(directory: directory)
         } catch {
-            // Each attempt has its own folder.
+            // Remove the folder, because the next attempt uses a different one.
             try? FileManager.default.removeItem(atPath: directory)
             throw error
         }
@@ -233,7 +234,7 @@ struct StoredReplica: Sendable {
         }
     }
 
-    /// - Parameter bytes: its size if that is known.
+    /// - Parameter bytes: the replica's size, if it is already known.
     func status(bytes: UInt64? = nil) -> ReplicaStatus.HostedReplica {
         ReplicaStatus.HostedReplica(
             primary: self.header.primary,
@@ -244,7 +245,7 @@ struct StoredReplica: Sendable {
         )
     }
 
-    /// The size of its files, or of the messages in memory.
+    /// The size of the replica's files, or of its messages if it is in memory.
     private var bytes: UInt64 {
         guard let directory = self.directory else { return UInt64(self.messageBytes) }
         // The directory may have been deleted.
