@@ -84,7 +84,8 @@ extension Connection {
     private func delay(_ message: UnroutedMessage) {
         self.beginDelay()
         self.delayed?.add(message)
-        // An MQTT 3 message may wait on every new connection, so it must not hold up the acknowledgements of other topics.
+        // An MQTT 3 message may wait on every new connection, so it must not hold up the acknowledgements of other
+        // topics.
         guard self.version == .v5 else { return }
         let kind: AckKind = message.packet.qos == .atLeastOnce ? .pubAck : .pubRec
         self.acknowledgements.append(

@@ -12,7 +12,8 @@ struct QueuePacing {
     /// less.
     private static let steadyAmount: Amount = (bytes: 512 << 10, count: 50)
     private static let pauseMax: TimeAmount = .seconds(5)
-    /// Only bulk publishers queue this much within `bulkPauseMax`, so they also wait for a client whose pace is unknown.
+    /// Only bulk publishers queue this much within `bulkPauseMax`, so they also wait for a client whose pace is
+    /// unknown.
     private static let bulkAmount: Amount = (bytes: 8 << 20, count: 10_000)
     private static let bulkPauseMax: TimeAmount = .seconds(2)
 

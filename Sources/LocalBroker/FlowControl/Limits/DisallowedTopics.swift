@@ -9,8 +9,8 @@ import Synchronization
 /// MQTT lets a subscriber treat such a topic as a malformed packet. It then disconnects, and gets a retained or queued
 /// message again each time it reconnects.
 ///
-/// Topics are checked where they enter the cluster. Messages from peers and from storage have been acknowledged, so they
-/// are never refused.
+/// Topics are checked where they enter the cluster. Messages from peers and from storage have been acknowledged, so
+/// they are never refused.
 final class DisallowedTopics: Sendable {
     /// The predicate of a refusal message, to follow a subject such as "the topic".
     static let refusalText: String = "has a control character or a noncharacter (setting: --strict-topics)"

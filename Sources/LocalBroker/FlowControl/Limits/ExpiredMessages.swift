@@ -1,12 +1,13 @@
 import NIOCore
 import Protocol
 
-/// Discards the expired messages of a full queue, so that they do not displace live ones. Used on the shard's event loop.
+/// Discards the expired messages of a full queue, so that they do not displace live ones. Used on the shard's event
+/// loop.
 ///
-/// Nothing is examined unless `SessionQueue.earliestExpiry` has passed. Expired messages at the head of the queue are then
-/// discarded at once. If that makes no room, the whole queue is searched. Its tail has to be read from storage, and a new
-/// message cannot wait for that, so the queue may exceed its limits by an allowance meanwhile. A pause after each search
-/// keeps a full queue whose messages expire one by one from being read continuously.
+/// Nothing is examined unless `SessionQueue.earliestExpiry` has passed. Expired messages at the head of the queue are
+/// then discarded at once. If that makes no room, the whole queue is searched. Its tail has to be read from storage,
+/// and a new message cannot wait for that, so the queue may exceed its limits by an allowance meanwhile. A pause after
+/// each search keeps a full queue whose messages expire one by one from being read continuously.
 ///
 /// Messages in flight are kept, because their delivery has begun. [MQTT-3.3.2-5]
 struct ExpiredMessages {

@@ -2,8 +2,8 @@ import NIOCore
 
 /// Divides a data volume among the stored queues.
 ///
-/// A queue may grow while it is smaller than the space that is still free, less a reserve. Each queue that fills up thus
-/// leaves room for the others and for its own migration, and nothing has to be evicted.
+/// A queue may grow while it is smaller than the space that is still free, less a reserve. Each queue that fills up
+/// thus leaves room for the others and for its own migration, and nothing has to be evicted.
 ///
 /// The type does no I/O and reads no clock. All sizes are in bytes.
 struct QueueSpace: Sendable {

@@ -194,8 +194,8 @@ extension Broker {
 }
 
 extension Session {
-    /// The part of the queue that counts towards its limits. Duplicates are dropped only when their turn comes, and must
-    /// not displace other messages until then.
+    /// The part of the queue that counts towards its limits. Duplicates are dropped only when their turn comes, and
+    /// must not displace other messages until then.
     fileprivate var countedQueue: (count: Int, bytes: Int) {
         let credit: RetainedCredit = self.state.retainedCredit
         let copies: Int = self.state.ledger?.mayHaveDuplicates == true ? 2 : 1

@@ -11,7 +11,8 @@ struct TemporaryBans: Sendable {
 
     init() {}
 
-    /// Restores stored entries. Expired ones are kept until the next change, which releases them and so deletes their rows.
+    /// Restores stored entries. Expired ones are kept until the next change, which releases them and so deletes their
+    /// rows.
     ///
     /// - Parameter milliseconds: the storage's clock at `now`.
     init(_ rows: [StoredTemporaryBan], milliseconds: UInt64, now: NIODeadline) {

@@ -3,7 +3,8 @@ import Protocol
 
 /// A *job* is a message that a session has queued for one of its share groups.
 extension SessionQueue.Entry {
-    /// Whether another member may get the message. A QoS 2 delivery that has begun stays with its client. [MQTT-4.8.2-5]
+    /// Whether another member may get the message. A QoS 2 delivery that has begun stays with its client.
+    /// [MQTT-4.8.2-5]
     var isMovableJob: Bool { self.share != 0 && (self.state == .waiting || self.state == .awaitingAck) }
 
     /// Identifies the entry in its queue. A stored entry's key is permanent; other keys are valid until the queue

@@ -20,8 +20,8 @@ package final class RetainedEntry: Sendable {
     private let topicLength: UInt16
     /// The topic was cleared, or its message has expired. Then the record is empty.
     package let isTombstone: Bool
-    /// A tombstone that is kept beyond its lifetime for an absent member. It adds nothing to the digests, so nodes that have
-    /// already removed it still count as equal.
+    /// A tombstone that is kept beyond its lifetime for an absent member. It adds nothing to the digests, so nodes that
+    /// have already removed it still count as equal.
     let isDormant: Bool
 
     private var topicCount: Int { Int(self.topicLength) }
@@ -31,7 +31,8 @@ package final class RetainedEntry: Sendable {
 
     /// - Parameters:
     ///   - record: the message record, without an expiry; ignored for tombstones.
-    ///   - expiryMilliseconds: when the message expires, or the tombstone is forgotten, by the broker's clock; `nil`: never.
+    ///   - expiryMilliseconds: when the message expires, or the tombstone is forgotten, by the broker's clock; `nil`:
+    ///     never.
     init(
         topic: UnsafeRawBufferPointer,
         topicHash: UInt64,

@@ -58,8 +58,8 @@ package struct RouteChange: Sendable, Equatable {
 /// One change of the routing table. Filters must be valid ([MQTT-4.7.1-1], [MQTT-4.7.1-2]); the caller has checked
 /// them.
 package enum RouteOperation: Sendable {
-    /// Adds this subscriber's route at the filter, or replaces it [MQTT-3.8.4-3]. A filter that begins with `$share/` is
-    /// a shared subscription: the subscriber becomes a member of its group.
+    /// Adds this subscriber's route at the filter, or replaces it [MQTT-3.8.4-3]. A filter that begins with `$share/`
+    /// is a shared subscription: the subscriber becomes a member of its group.
     case subscribe(filter: [UInt8], Route)
     /// Removes the subscriber's route at the filter, if there is one.
     case unsubscribe(filter: [UInt8], SubscriberID)

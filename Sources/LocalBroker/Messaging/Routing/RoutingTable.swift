@@ -33,7 +33,8 @@ package final class RoutingTable: @unchecked Sendable {
     private let readers: [ReaderState]
     /// Index of the published copy.
     private let active = Atomic<Int>(0)
-    /// For each copy, how many of its batches have changed routes to sessions. Written only before the copy is published.
+    /// For each copy, how many of its batches have changed routes to sessions. Written only before the copy is
+    /// published.
     private let leftGeneration: Atomic<UInt64> = Atomic(0)
     private let rightGeneration: Atomic<UInt64> = Atomic(0)
     /// Whether the writer is waiting for readers. A reader that leaves must then resume its work.

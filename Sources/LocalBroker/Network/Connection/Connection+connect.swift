@@ -222,7 +222,7 @@ struct AcceptedConnect {
     var wantsResponseInformation = false
     /// The client is an MQTT bridge, so its subscriptions have No Local and Retain As Published.
     var isBridge = false
-    /// How many QoS 2 messages of the client may be unreleased, including those of earlier connections. In MQTT 3 there is
-    /// no limit but the number of identifiers. [MQTT-3.3.4-7]
+    /// How many QoS 2 messages of the client may be unreleased, including those of earlier connections. In MQTT 3 there
+    /// is no limit but the number of identifiers. [MQTT-3.3.4-7]
     var receivedLimit: Int = .max
 }

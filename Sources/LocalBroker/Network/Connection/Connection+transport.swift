@@ -90,7 +90,8 @@ extension Connection {
         return DirectSocket.isReadable(descriptor)
     }
 
-    /// The written bytes that the client's TCP stack has not acknowledged, and the round trip; nil for other transports.
+    /// The written bytes that the client's TCP stack has not acknowledged, and the round trip; nil for other
+    /// transports.
     var linkState: (undelivered: Int, minimumRoundTrip: TimeAmount)? {
         guard let channel = self.context?.channel, let status = TCPStatus(of: channel) else { return nil }
         if self.descriptor >= 0 { return (status.undeliveredBytes, status.minimumRoundTrip) }
@@ -100,7 +101,8 @@ extension Connection {
     }
 
     private static func descriptor(of context: ChannelHandlerContext) -> CInt? {
-        // NIO still owns the descriptor, which is used only until the channel closes. This throws if it has closed already.
+        // NIO still owns the descriptor, which is used only until the channel closes. This throws if it has closed
+        // already.
         try? context.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: CInt.self) { $0 }
     }
 }

@@ -1,8 +1,8 @@
 import NIOCore
 import Protocol
 
-/// The bytes that were read from a client and not handled yet: an incomplete packet, or packets that must wait. All other
-/// packets are parsed in the shard's read buffer.
+/// The bytes that were read from a client and not handled yet: an incomplete packet, or packets that must wait. All
+/// other packets are parsed in the shard's read buffer.
 struct ReceiveBuffer {
     /// The largest packet accepted at present, in bytes.
     var packetSizeMax: Int

@@ -1,8 +1,8 @@
 import NIOCore
 import Protocol
 
-/// The bytes that wait to be written to a client. Those that the socket does not take stay here, where they count towards
-/// the client's limits.
+/// The bytes that wait to be written to a client. Those that the socket does not take stay here, where they count
+/// towards the client's limits.
 struct SendBuffer {
     private var bytes = ByteBuffer()
     /// How many bytes at the beginning belong to a packet that was sent in part.
@@ -19,8 +19,8 @@ struct SendBuffer {
     @inline(__always)
     mutating func append(from pool: @autoclosure () -> BufferPool, _ body: (inout ByteBuffer) -> Void) {
         if self.bytes.storageCapacity == 0 {
-            // A client that does not keep up gets a buffer that can grow without being copied. Otherwise one message to a
-            // thousand such clients would copy a thousand buffers.
+            // A client that does not keep up gets a buffer that can grow without being copied. Otherwise one message to
+            // a thousand such clients would copy a thousand buffers.
             self.bytes =
                 self.isWritable ? pool().take() : ByteBufferAllocator().buffer(capacity: ProcessMemory.largeBlockBytes)
         }

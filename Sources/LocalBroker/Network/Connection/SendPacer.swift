@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Limits how much of a backlog is undelivered on a connection, so that a reply such as PINGRESP does not wait behind it.
-/// The type does no I/O and reads no clock.
+/// Limits how much of a backlog is undelivered on a connection, so that a reply such as PINGRESP does not wait behind
+/// it. The type does no I/O and reads no clock.
 ///
 /// The *window* is the number of bytes that the link delivers in one second plus two round trips. One round trip of
 /// data is in transit and delays nothing. The other round trip lets the window more than double in each round trip, so

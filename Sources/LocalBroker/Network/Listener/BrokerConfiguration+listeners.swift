@@ -36,7 +36,8 @@ extension BrokerConfiguration {
         public var tls: TLSOptions?
         /// How MQTT is carried over WebSocket (RFC 6455); nil for MQTT directly on the connection.
         public var webSocket: WebSocketOptions?
-        /// Whether every connection begins with a PROXY protocol header, version 1 or 2, that names the client's address.
+        /// Whether every connection begins with a PROXY protocol header, version 1 or 2, that names the client's
+        /// address.
         ///
         /// A connection without one is closed. Make sure that only proxies can reach the listener, as a header can
         /// claim any address.
@@ -116,13 +117,15 @@ extension BrokerConfiguration.Listener {
         /// Whether the common name of a client's valid certificate is its user name, in place of the one in CONNECT.
         public var userNameFromCertificate: Bool
         public var minimumVersion: Version
-        /// Whether a certificate's name is its whole subject, as `openssl x509 -subject -nameopt RFC2253` prints it, and not
-        /// the common name alone.
+        /// Whether a certificate's name is its whole subject, as `openssl x509 -subject -nameopt RFC2253` prints it,
+        /// and not the common name alone.
         public var usesWholeSubject = false
-        /// Certificate revocation lists, in PEM, or one in DER. Clients with a certificate that is listed are disconnected.
+        /// Certificate revocation lists, in PEM, or one in DER. Clients with a certificate that is listed are
+        /// disconnected.
         public var revocationFile: String?
-        /// The most plaintext bytes in a TLS record that the broker sends, from 512 to the default of 16,384. Other values
-        /// are clamped to that range. Devices with a small receive buffer need smaller records, which cost more CPU time.
+        /// The most plaintext bytes in a TLS record that the broker sends, from 512 to the default of 16,384. Other
+        /// values are clamped to that range. Devices with a small receive buffer need smaller records, which cost more
+        /// CPU time.
         public var recordSize: Int = 16_384
 
         package static let recordSizes: ClosedRange<Int> = 512...16_384

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Recycles the shard's read buffer on connections with TLS or WebSocket, where `Connection` never sees that buffer. Also
-/// counts the bytes toward the keep alive.
+/// Recycles the shard's read buffer on connections with TLS or WebSocket, where `Connection` never sees that buffer.
+/// Also counts the bytes toward the keep alive.
 ///
 /// The TLS and WebSocket handlers have finished with the bytes when `fireChannelRead` returns: BoringSSL keeps an
 /// incomplete record in its own memory, and WebSocket payloads are unmasked into another buffer.

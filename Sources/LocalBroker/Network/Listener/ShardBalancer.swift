@@ -20,8 +20,8 @@ struct ShardBalance {
     }
 }
 
-/// Applies `ShardBalance` to a listener. NIO assigns connections to loops in rotation, so a loop is skipped by advancing
-/// the rotation. Owned by the listener's event loop.
+/// Applies `ShardBalance` to a listener. NIO assigns connections to loops in rotation, so a loop is skipped by
+/// advancing the rotation. Owned by the listener's event loop.
 final class ShardBalancer: ChannelInboundHandler {
     typealias InboundIn = any Channel
 

@@ -3,8 +3,8 @@ import Protocol
 
 /// An action of the application on one client of this node.
 ///
-/// It takes the same path as a connection that requests the session (`ShardTransferRequest`), and so waits while the session is
-/// moving or its client is still connecting.
+/// It takes the same path as a connection that requests the session (`ShardTransferRequest`), and so waits while the
+/// session is moving or its client is still connecting.
 struct ClientAction: Sendable {
     var notice: DisconnectNotice
     /// Whether to delete the session in addition to disconnecting the client.

@@ -212,7 +212,8 @@ extension Session {
 extension SessionQueue {
     /// Removes unfinished messages from memory, without allocating for each of them.
     ///
-    /// - Parameter isRemoved: gets the index that an entry had before the call. The record is valid only during the call.
+    /// - Parameter isRemoved: gets the index that an entry had before the call. The record is valid only during the
+    ///   call.
     fileprivate mutating func removeAll(where isRemoved: (Int, Entry, UnsafeRawBufferPointer) -> Bool) {
         func decide(_ offset: Int, in log: borrowing SessionQueue) -> Bool {
             var result: Bool = false

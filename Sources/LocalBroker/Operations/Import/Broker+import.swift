@@ -41,7 +41,8 @@ extension Broker {
         return Set(listeners.map(\.port)).subtracting(checking.map(\.port) + [0]).sorted()
     }
 
-    /// Publishes retained messages for the topics that have none or an older imported one, and waits until they are stored.
+    /// Publishes retained messages for the topics that have none or an older imported one, and waits until they are
+    /// stored.
     ///
     /// - Throws: if the node cannot take more. Some of the messages may have been imported.
     package func importRetained(

@@ -32,8 +32,8 @@ struct TimeSeries: Sendable {
 
     /// Returns the points of the range that ends at `end`, oldest first.
     ///
-    /// A point holds the integrals over its interval, followed by the number of seconds recorded. It is empty if nothing
-    /// was recorded.
+    /// A point holds the integrals over its interval, followed by the number of seconds recorded. It is empty if
+    /// nothing was recorded.
     func points(until end: Double) -> [[Double]] {
         let interval: Double = Double(self.range.intervalSeconds)
         var remaining: ArraySlice<Period> = self.periods[...]

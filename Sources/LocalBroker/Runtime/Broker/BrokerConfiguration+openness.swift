@@ -1,6 +1,6 @@
 extension BrokerConfiguration {
-    /// Whether every user of this host can connect without credentials, and no topic is restricted. Only then may another
-    /// interface, such as the web console, admit those users by default.
+    /// Whether every user of this host can connect without credentials, and no topic is restricted. Only then may
+    /// another interface, such as the web console, admit those users by default.
     package var isOpenToLocalUsers: Bool {
         guard self.access.aclFile == nil, self.access.authorizer == nil else { return false }
         guard !self.access.usesDirectory, self.access.service == nil else { return false }

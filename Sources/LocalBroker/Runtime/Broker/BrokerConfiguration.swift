@@ -69,9 +69,11 @@ public struct BrokerConfiguration: Sendable {
     public var limitsMQTT3KeepAlive = false
     /// Whether retained messages are allowed. Defaults to `true`. Otherwise, publishing one disconnects the client.
     public var allowsRetained = true
-    /// Whether the broker retains each Sparkplug NBIRTH and DBIRTH under `$sparkplug/certificates`. The default is `false`.
+    /// Whether the broker retains each Sparkplug NBIRTH and DBIRTH under `$sparkplug/certificates`. The default is
+    /// `false`.
     ///
-    /// Clients then cannot publish below `$sparkplug`, and can read a certificate only if they may read its original topic.
+    /// Clients then cannot publish below `$sparkplug`, and can read a certificate only if they may read its original
+    /// topic.
     public var isSparkplugAware: Bool = false
     /// Whether messages and wills are refused if their topic has a control character or a Unicode noncharacter.
     ///

@@ -48,8 +48,8 @@ final class BufferPool {
         return body(&buffer)
     }
 
-    // The following methods rewrite a part of the PUBLISH that is being handled. Each pointer stays valid until the next
-    // PUBLISH is read, because only the same method changes its buffer.
+    // The following methods rewrite a part of the PUBLISH that is being handled. Each pointer stays valid until the
+    // next PUBLISH is read, because only the same method changes its buffer.
 
     func topic(ofAlias topic: [UInt8]) -> UnsafeRawBufferPointer {
         Self.rewrite(&self.topic) { $0.writeBytes(topic) }

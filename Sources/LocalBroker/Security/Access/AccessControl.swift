@@ -4,7 +4,8 @@ import NIOPosix
 import Support
 import Synchronization
 
-/// Authentication and authorization: the directory, the files as they were last read, and the application's own decisions.
+/// Authentication and authorization: the directory, the files as they were last read, and the application's own
+/// decisions.
 ///
 /// Shared by all shards. Its lock is taken by CONNECT and when rules are compiled, never for a message.
 final class AccessControl: Sendable {

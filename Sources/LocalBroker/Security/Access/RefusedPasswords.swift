@@ -4,8 +4,8 @@ import Synchronization
 
 /// Remembers wrong passwords, so that a forgotten device's retries do not repeat the slow check. Safe on any thread.
 ///
-/// Unknown users get entries just like known ones. A first attempt is therefore slow, and its repetition fast, whether or
-/// not the user exists.
+/// Unknown users get entries just like known ones. A first attempt is therefore slow, and its repetition fast, whether
+/// or not the user exists.
 final class RefusedPasswords: Sendable {
     private struct State {
         /// The hashes that each attempt has failed to match. The same attempt may still match other hashes.

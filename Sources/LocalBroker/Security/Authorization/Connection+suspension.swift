@@ -31,8 +31,8 @@ extension Connection {
         if !suspension.filters.isEmpty { self.session?.readable = .unknown }
     }
 
-    /// Checks the subscriptions of a session that the client resumes, and calls `body` now or later. `isDecided` is false
-    /// if the authorizer or the service did not respond in time.
+    /// Checks the subscriptions of a session that the client resumes, and calls `body` now or later. `isDecided` is
+    /// false if the authorizer or the service did not respond in time.
     func authorizeSubscriptions(of session: Session, _ body: @escaping (_ isDecided: Bool) -> Void) {
         guard let access: ClientAccess = self.clientAccess, access.hasRules else { return body(true) }
         if access.checksTopics { access.suspension.requireApproval(of: session) }
