@@ -66,7 +66,7 @@ struct ClientsCommand: ParsableCommand {
             Output.write(hint, to: STDERR_FILENO)
         }
         guard !self.options.json, let next = response.next else { return }
-        // If the table goes into a pipe, the user must still see that it is incomplete.
+        // This goes to standard error, so that the user sees that the table is incomplete even if it goes into a pipe.
         Output.write("There are more clients; use --after \(next) for the next page.\n", to: STDERR_FILENO)
     }
 }

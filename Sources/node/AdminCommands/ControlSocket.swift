@@ -4,7 +4,7 @@ import DunlinControl
 /// The value of `--control-socket`.
 package enum ControlSocket: ExpressibleByArgument, Equatable {
     case path(String)
-    /// A path without a slash at its end.
+    /// A folder's path, without a trailing slash.
     case folder(String)
     case off
 

@@ -18,7 +18,8 @@ struct GeneratedLogin: Encodable {
         self.password = (0..<32).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
     }
 
-    /// No iteration count makes such a password any harder to guess, so it gets the minimum.
+    /// The password's hash. It uses the minimum iteration count, because a random 128-bit password cannot be guessed
+    /// anyway.
     var hash: String {
         PasswordHash.make(password: self.password, iterations: PasswordHash.iterationsRange.lowerBound).description
     }
@@ -33,7 +34,7 @@ extension NodeCommandOptions {
         var skipped: [String] = []
     }
 
-    /// Even the longest usual names then fit into one request.
+    /// The number of users per request. A batch fits into one request even if its names are unusually long.
     private static let batchCount: Int = 500
 
     /// Makes a change with one new password, and prints the password.

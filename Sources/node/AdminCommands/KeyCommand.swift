@@ -40,7 +40,7 @@ struct KeyCommand: ParsableCommand {
 
         private static let secretBytesMax: Int = 1024 * 1024
 
-        /// The parser's own error for unexpected arguments would repeat the secret.
+        /// Collects unexpected arguments, because the parser's own error for them would print the secret.
         @Argument(help: .private)
         var misplaced: [String] = []
 
@@ -140,7 +140,7 @@ struct KeyCommand: ParsableCommand {
         }
     }
 
-    /// Enough for two queries, and for writing files.
+    /// The request timeout, which allows for two queries to all members and for writing their key files.
     private static let timeout = TimeAmount.seconds(60)
     private static let keyBytesMax = 1024
 

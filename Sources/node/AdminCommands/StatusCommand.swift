@@ -17,7 +17,7 @@ struct StatusCommand: ParsableCommand {
     )
     var ready = false
 
-    /// A health check must end before the next one.
+    /// The timeout of `--ready`. A health check must end before the next one begins.
     private static let readyTimeMax = TimeAmount.seconds(2)
 
     func run() throws {

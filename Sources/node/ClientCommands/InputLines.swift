@@ -59,7 +59,7 @@ struct InputLines: AsyncSequence {
             return self.rest
         }
 
-        /// The last line may lack a newline.
+        /// The message for a last line without a newline, if there is one.
         private func last() -> [Message] {
             self.rest.readableBytes > 0 ? [self.message(self.rest)] : []
         }

@@ -3,7 +3,7 @@ import DunlinClient
 package import Protocol
 import Support
 
-/// 0, 1 or 2.
+/// A QoS level on the command line: 0, 1 or 2.
 package enum MessageQoS: String, ExpressibleByArgument, CaseIterable, Sendable {
     case zero = "0"
     case one = "1"

@@ -40,12 +40,12 @@ struct PayloadArguments: ParsableArguments {
     )
     var isEmpty = false
 
-    /// How many of them were given.
+    /// The number of payload options that were given.
     var count: Int {
         [self.message != nil, self.file != nil, self.isWholeInput, self.isEmpty].count { $0 }
     }
 
-    /// - Throws: an error that says why it cannot be read.
+    /// - Throws: an error that says why the payload file cannot be read.
     func read() throws -> ByteBuffer {
         if let message { return ByteBuffer(bytes: ArgumentBytes.decode(message)) }
         if let file {

@@ -10,7 +10,7 @@ import Darwin
 /// A message as `node sub` and `node rr` print it.
 struct PrintedMessage {
     var message: Message
-    /// 0 at QoS 0.
+    /// The packet identifier; 0 at QoS 0.
     var packetID: UInt16 = 0
     /// When the message was received.
     var time = TimeOfDay()

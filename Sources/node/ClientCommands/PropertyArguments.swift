@@ -11,7 +11,7 @@ struct PropertyArguments: Equatable {
 
     var isEmpty: Bool { self.connect.isEmpty && self.publish.isEmpty && self.will.isEmpty }
 
-    /// - Parameter words: all that follow a `-D`.
+    /// - Parameter words: the values of all `-D` options, in order.
     /// - Throws: an error that names what is wrong.
     init(_ words: [String]) throws {
         var rest = words[...]

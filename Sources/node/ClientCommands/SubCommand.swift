@@ -112,8 +112,9 @@ struct SubCommand: AsyncParsableCommand {
         // Limit the window, so that messages that will not be printed stay queued at the server.
         if let count { configuration.receiveMaximum = UInt16(min(count, Int(configuration.receiveMaximum))) }
         if self.removeRetained {
-            // Acknowledgements may arrive only after all retained messages, so waiting for room would be a deadlock.
-            // The broker's retained messages bound the number of deletions.
+            // The send queue is unlimited. The deletions may be acknowledged only after all retained messages have
+            // arrived, so waiting for room could deadlock. The broker's retained messages bound the number of
+            // deletions.
             configuration.queue.count = .max
             configuration.queue.bytes = .max
         }

@@ -6,12 +6,13 @@ package enum TimeValue {
         "ms": 1, "s": 1_000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000,
     ]
 
-    /// A plain number counts seconds. Returns nil unless the text is a whole number of them.
+    /// Parses a duration in which a plain number means seconds. Returns nil unless it is a whole number of seconds.
     package static func seconds(_ text: String) -> Int? {
         Int(text) ?? Self.milliseconds(text).flatMap { $0.isMultiple(of: 1_000) ? $0 / 1_000 : nil }
     }
 
-    /// A plain number counts milliseconds. Units are lowercase, because `1M` could mean a month.
+    /// Parses a duration in which a plain number means milliseconds. Units are lowercase, because `1M` could mean a
+    /// month.
     package static func milliseconds(_ text: String) -> Int? {
         let digits: Substring = text.prefix(while: \.isNumber)
         let suffix = String(text.dropFirst(digits.count).drop { $0 == " " })
@@ -28,7 +29,8 @@ package enum TimeValue {
     }
 }
 
-/// The value of an option whose default appears in the help, which a `transform` would hide.
+/// A duration in seconds as an option's value. Unlike a `transform`, this type lets the option's default appear in the
+/// help.
 package struct Seconds<Value: LosslessStringConvertible & Sendable>: ExpressibleByArgument, Sendable {
     package let value: Value
 

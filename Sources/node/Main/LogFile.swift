@@ -17,7 +17,7 @@ struct LogFile: Sendable {
         return descriptor
     }
 
-    /// Checks that it could be opened. Changes nothing.
+    /// Checks that the file could be opened or created, without changing anything.
     func check() throws(NodeError) {
         let descriptor = open(self.path, O_WRONLY | O_CLOEXEC | O_NONBLOCK)
         guard descriptor < 0 else {

@@ -44,7 +44,7 @@ final class LogStream: TextOutputStream, Sendable {
 
     var level: Logger.Level { Self.levels[self.levelIndex.load(ordering: .relaxed)] }
 
-    /// Applies to all existing loggers too.
+    /// Sets the format and the level, including for existing loggers.
     func set(_ format: LogFormat, _ level: Logger.Level) {
         self.isJSON.store(format == .json, ordering: .relaxed)
         self.levelIndex.store(Self.levels.firstIndex(of: level) ?? 0, ordering: .relaxed)

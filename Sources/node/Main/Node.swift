@@ -38,7 +38,8 @@ struct Node: AsyncParsableCommand {
         ] + AdminCommands.access
     }
 
-    /// Declared only so that they are checked. `run` combines them with the file and the environment.
+    /// The settings on the command line, declared here only so that the parser checks them. `run` combines them with
+    /// the file and the environment.
     @OptionGroup var options: NodeOptions
 
     static func main() async {
@@ -61,7 +62,7 @@ struct Node: AsyncParsableCommand {
             if ShortHelp.isRequested(by: error, arguments: arguments) {
                 return Output.write(ShortHelp.text, to: STDOUT_FILENO)
             }
-            // Report wrong values in the same way as those from other sources.
+            // Invalid values of flags are reported in the same way as those from the file and the environment.
             let isValue = !(error is ExitCode) && self.exitCode(for: error) == .validationFailure
             var problems = isValue ? CommandLineSettings.wrongValues(arguments) : []
             if isValue, let problem = SecretSettings.replacement(for: self.message(for: error), arguments: arguments) {

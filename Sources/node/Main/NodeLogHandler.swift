@@ -4,7 +4,7 @@ import Logging
 struct NodeLogHandler: LogHandler {
     private let stream: LogStream
     private var text: StreamLogHandler
-    /// A logger can ask for fewer lines than the stream's level allows.
+    /// This logger's own minimum level, with which it can log fewer lines than the stream's level allows.
     private var levelMin: Logger.Level = .trace
 
     init(label: String, stream: LogStream) {

@@ -5,7 +5,7 @@ import Support
 package struct SwitchoverReport: Encodable, Sendable {
     package enum State: String, Encodable, Sendable {
         case returned, missing
-        /// It has connected again, but has none of the subscriptions that it had.
+        /// The client has reconnected, but has none of its earlier subscriptions.
         case notSubscribed = "not_subscribed"
     }
 
@@ -14,7 +14,7 @@ package struct SwitchoverReport: Encodable, Sendable {
         package var user: String?
         package var address: String
         package var state: State = .missing
-        /// From the start of the interruption to its first new connection.
+        /// The time from the start of the interruption to the client's first new connection.
         package var seconds: Double?
     }
 

@@ -3,9 +3,10 @@ import Support
 /// Which host holds a gateway pair's virtual address, and whether this one could take it.
 package struct VirtualAddressSection: StatusSection {
     package var address: String
-    /// The nodes whose hosts hold it, among this one and those to which it has links.
+    /// The nodes whose hosts hold the address, among this node and its linked peers.
     package var holders: [String]
-    /// The linked nodes that have not said whether they hold it, such as those without the setting.
+    /// The linked nodes that have not reported whether they hold the address, such as those without
+    /// `--virtual-address`.
     package var unreported: [String]
     /// keepalived has recently checked the node's readiness.
     package var isKeepalivedRunning: Bool

@@ -26,7 +26,8 @@ struct ChunkFields {
 
     mutating func length() throws(ControlFailure) -> Int { Int(try self.integer() as UInt16) }
 
-    /// In the wrong byte order, any time of this era is a far larger number.
+    /// Reads a time in either byte order. The wrong order gives a far larger number for any realistic time, so the
+    /// smaller value is used.
     mutating func time() throws(ControlFailure) -> Int64 {
         let value: UInt64 = try self.integer()
         guard min(value, value.byteSwapped) < 1 << 40 else { throw ControlFailure("a time is invalid") }

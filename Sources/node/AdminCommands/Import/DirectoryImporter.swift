@@ -10,9 +10,11 @@ import Foundation
 
 /// Sends an import to a node in batches.
 ///
-/// Roles go first and each user is written whole, so an interrupted import leaves nobody without a role's denials.
+/// Roles are sent first and each user is written atomically, so an interrupted import never leaves a user without a
+/// role's denials.
 struct DirectoryImporter {
-    /// The node. By default it is an empty directory that stores nothing, for a dry run without a node.
+    /// The node that receives the import. The default acts as an empty directory that stores nothing, for a dry run
+    /// without a node.
     struct Destination {
         var send: (DirectoryImport, _ isDryRun: Bool) throws -> DirectoryChangeRequest.Response? = { _, _ in nil }
         var roles: () throws -> [ListedRole] = { [] }

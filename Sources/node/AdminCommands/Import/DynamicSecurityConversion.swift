@@ -130,7 +130,7 @@ struct DynamicSecurityConversion {
         return plain.includes(exact) && exact.includes(plain) ? nil : exact
     }
 
-    /// What may be both subscribed to and received, apart from what the defaults alone allow.
+    /// The filters that a client may both subscribe to and receive, excluding those that the defaults alone allow.
     private mutating func readable(
         _ subscribe: [ImportedFilter],
         _ receive: [ImportedFilter],
@@ -262,7 +262,8 @@ struct DynamicSecurityConversion {
 
     // MARK: Names and limits
 
-    /// mosquitto ignores references to roles that do not exist.
+    /// The positions of the referenced roles, in priority order. As in mosquitto, references to missing roles are
+    /// ignored.
     private func resolve(_ references: [DynamicSecurityFile.RoleReference]?) -> [Int] {
         let sorted: [DynamicSecurityFile.RoleReference] = (references ?? []).sorted {
             Self.precedes(($0.priority, $0.rolename), ($1.priority, $1.rolename))

@@ -117,7 +117,7 @@ struct DynamicSecurityFile: Decodable {
         return file
     }
 
-    /// Releases of mosquitto differ in which of two entries they use.
+    /// Rejects duplicate names, because releases of mosquitto differ in which of the two entries they use.
     private static func requireUnique(_ kind: String, _ names: [String]) throws(ImportFailure) {
         var seen: Set<UserName> = []
         for name in names where !seen.insert(UserName(name)).inserted {
@@ -125,7 +125,8 @@ struct DynamicSecurityFile: Decodable {
         }
     }
 
-    /// The decoder's own messages quote the input, which contains password hashes.
+    /// Describes a decoding error. The decoder's own messages are not used, because they quote the input, which
+    /// contains password hashes.
     private static func describe(_ error: any Error) -> String {
         func place(_ path: [any CodingKey]) -> String {
             path.map { key in key.intValue.map { "[\($0)]" } ?? ".\(key.stringValue)" }.joined()

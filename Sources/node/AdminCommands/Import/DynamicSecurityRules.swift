@@ -2,7 +2,8 @@ import Support
 
 /// The rules of one dynamic security role, reduced to filters that Dunlin can enforce.
 ///
-/// A permission that cannot be expressed is omitted, and such a denial is broadened.
+/// A permission that cannot be expressed exactly is omitted, and a denial that cannot be expressed exactly is
+/// broadened.
 struct DynamicSecurityRules {
     enum Kind: String {
         case send = "publishclientsend"
@@ -17,7 +18,7 @@ struct DynamicSecurityRules {
         var allows: Bool = true
     }
 
-    /// In the order in which mosquitto tries them.
+    /// The rules, in the order in which mosquitto tries them.
     private(set) var entries: [Entry] = []
     private(set) var notes: [String] = []
     let allowsWildcards: Bool

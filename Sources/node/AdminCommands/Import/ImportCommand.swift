@@ -65,7 +65,8 @@ struct ImportCommand: ParsableCommand {
                 for delivery in session.deliveries { try ImportBatch.append(content.resolve(delivery), to: &buffer) }
             }
         }
-        // A bridge forwards these after its backlog, which can have older values.
+        // Retained messages are imported last, so that a bridge forwards them after its backlog, which can have older
+        // values.
         for offset in content.retained {
             let item = RetainedItem(message: try content.message(at: offset), time: now)
             try upload.add(count: 1) { try ImportBatch.append(item, to: &$0) }

@@ -14,7 +14,7 @@ struct ImportFailure: Error, CustomStringConvertible {
 struct ImportPlan {
     var roles: [DirectoryImport.Role] = []
     var users: [DirectoryImport.User] = []
-    /// Where the result differs from the file. The texts are escaped.
+    /// Escaped descriptions of how the result differs from the file.
     var notes: [String] = []
 
     /// Converts a password file or `dynamic-security.json`.
@@ -44,7 +44,8 @@ struct ImportPlan {
         )
     }
 
-    /// A brace alone does not decide, because user names such as `{GUID}` start with one.
+    /// Whether the text looks like JSON. A leading brace is not enough, because user names such as `{GUID}` start with
+    /// one.
     private static func isJSON(_ text: String) -> Bool {
         let rest: Substring = text.drop(while: \.isWhitespace)
         guard rest.first == "{" || rest.first == "[" else { return false }
@@ -76,7 +77,8 @@ struct ImportPlan {
             if hash == nil { plan.noteUnusableHash(of: name) }
             plan.users.append(.init(name: name, user: DirectoryUser(passwordHash: hash)))
         }
-        // Any text with colons parses as a password file, and names cannot be imported twice.
+        // Any text with colons parses as a password file. Importing the wrong file would use up its names, because a
+        // name cannot be imported twice.
         guard plan.users.contains(where: { $0.user.passwordHash != nil }) else {
             throw ImportFailure("the file has no user with a supported password hash")
         }

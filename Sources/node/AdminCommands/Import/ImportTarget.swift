@@ -4,10 +4,10 @@ import DunlinControl
 struct ImportTarget {
     var portsWithoutAuthentication: [Int] = []
     var bridges: [SessionsRequest.Bridge] = []
-    /// The names of the node's bridges, by the local client IDs of mosquitto's.
+    /// The names of the node's bridges, keyed by the local client IDs of mosquitto's bridges.
     var bridgeNames: [String: String] = [:]
 
-    /// The bridge that continues a session of mosquitto's; nil if there is none, or more than one could.
+    /// The node's bridge that takes over the session of a mosquitto bridge; nil if none matches, or more than one does.
     func bridge(for clientID: String, filters: [String]) -> String? {
         if let name: String = self.bridgeNames[clientID] { return name }
         let byID: [SessionsRequest.Bridge] = self.bridges.filter { "local.\($0.clientID)" == clientID }

@@ -54,7 +54,8 @@ struct ImportUpload {
 
     private let options: ImportOptions
     private let isAuthoritative: Bool
-    /// The number of messages and sessions in all, in the batches that were sent, and in `batch`.
+    /// The total number of messages and sessions. `sent` counts those in the batches already sent, and `pending` those
+    /// in `batch`.
     private let total: Int
     private var sent: Int = 0
     private var pending: Int = 0

@@ -60,7 +60,7 @@ struct ImportedFilter: Hashable {
         FilterRelation.intersection(self.bytes, other.bytes).map { ImportedFilter(String(decoding: $0, as: UTF8.self)) }
     }
 
-    /// Whether it matches every topic that `other` matches, whatever the client's names are.
+    /// Whether this filter matches every topic that `other` matches, whatever the client ID and user name are.
     func covers(_ other: ImportedFilter) -> Bool { self.intersection(other) == other }
 
     /// Whether a topic matches both filters for some client.

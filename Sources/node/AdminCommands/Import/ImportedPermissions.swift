@@ -6,7 +6,7 @@ struct ImportedPermissions {
 
     var count: Int { self.read.count + self.write.count + self.deny.count }
 
-    /// Whether it certainly allows everything that `other` allows.
+    /// Whether these permissions are certain to allow everything that `other` allows.
     func includes(_ other: ImportedPermissions) -> Bool {
         let denials: [ImportedFilter] = self.deny.filter { !other.deny.cover($0) }
         func includes(_ own: [ImportedFilter], _ wanted: [ImportedFilter]) -> Bool {
@@ -53,7 +53,8 @@ extension ImportedPermissions {
                 guard entry.kind != .literal || !literals.contains(entry.filter) else { continue }
                 if let permission = Permission(entry.filter, except: denials) { result.append(permission) }
             } else if entry.kind == .literal, entry.filter.hasWildcard {
-                // Its topics can still be read through other filters.
+                // This denies only the literal filter. The topics that it matches can still be read through other
+                // filters.
                 literals.insert(entry.filter)
             } else {
                 denials.append(entry.filter)
@@ -62,7 +63,7 @@ extension ImportedPermissions {
         return result
     }
 
-    /// The exceptions that no other permission makes up for.
+    /// The exceptions that must become denials, because no unrestricted permission allows their topics.
     private static func denials(_ permissions: [Permission]) -> [ImportedFilter] {
         let complete: [ImportedFilter] = permissions.filter(\.exceptions.isEmpty).map(\.filter)
         let partial: [Permission] = permissions.filter { !$0.exceptions.isEmpty && !complete.cover($0.filter) }

@@ -46,11 +46,12 @@ enum LegacyMosquittoFile {
         return ByteBuffer(bytes: Array(lastID) + flags)
     }
 
-    /// Returns nothing for a message without a topic, which stands for one that the ACL has denied.
+    /// Converts a message chunk. Returns an empty buffer for a message without a topic, which mosquitto writes for a
+    /// message that its ACL has denied.
     private static func message(_ fields: inout ChunkFields, hasSourceUser: Bool) throws(ControlFailure) -> ByteBuffer {
         var body = ByteBuffer(bytes: try fields.bytes(8))
         let publisher: ByteBufferView = try Self.string(&fields)
-        // Its user name and port, and two packet identifiers.
+        // Skip the publisher's user name and port, and two packet identifiers.
         if hasSourceUser { _ = try fields.bytes(fields.length() + 2) }
         _ = try fields.bytes(4)
         let topic: ByteBufferView = try Self.string(&fields)

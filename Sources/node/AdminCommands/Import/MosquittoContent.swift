@@ -18,7 +18,7 @@ struct MosquittoContent {
     }
 
     struct Session {
-        /// Everything but the deliveries.
+        /// The session without its deliveries.
         var head: ImportedSession
         var deliveries: [Delivery] = []
         var isBridge: Bool = false
@@ -51,7 +51,7 @@ struct MosquittoContent {
 
     var hasUserNames: Bool { self.database.format > 5 }
 
-    /// What was left out.
+    /// Notes for the operator about the data that is not imported.
     var notes: [String] {
         let skipped: [(count: Int, noun: String, reason: String)] = [
             (self.expiredMessages, "expired or $SYS message", ""),
@@ -133,7 +133,8 @@ struct MosquittoContent {
         for index in self.sessions.indices {
             if self.sessions[index].isBridge { try self.assignBacklog(index) } else { try self.putInFlightFirst(index) }
         }
-        // A worker must not find its session present, because mosquitto does not save shared subscriptions.
+        // Empty sessions are dropped. mosquitto does not save shared subscriptions, so a share group's member that
+        // found its session present might not subscribe again.
         self.emptySessions = self.sessions.count { $0.isEmpty && !$0.isBridge }
         self.sessions.removeAll(where: \.isEmpty)
         for id in Set(database.messages.keys).subtracting(database.retained + database.entries.map(\.message)) {
@@ -141,8 +142,9 @@ struct MosquittoContent {
         }
     }
 
-    /// Before 2.1, a bridge is saved without an expiry interval. Later, it has no listener. It subscribes with No Local
-    /// and Retain As Published, and its client ID begins with `local.` unless `local_clientid` is set.
+    /// Whether a saved client is one of mosquitto's own bridges. Before mosquitto 2.1, a bridge is saved without an
+    /// expiry interval; later releases save it without a listener. A bridge subscribes with No Local and Retain As
+    /// Published, and its client ID begins with `local.` unless `local_clientid` is set.
     private func isBridge(_ client: MosquittoDatabase.Client, _ subscriptions: [Subscription]) -> Bool {
         if self.target.bridgeNames[client.id] != nil { return true }
         let hasOptions: Bool = subscriptions.allSatisfy { $0.noLocal && $0.retainAsPublished }
@@ -185,17 +187,19 @@ struct MosquittoContent {
         self.sessions[index] = session
     }
 
-    /// mosquitto can reorder a disconnected bridge's queue, and a repeated import relies on new messages coming last.
+    /// Sorts deliveries by message ID. mosquitto can reorder a disconnected bridge's queue, and a repeated import
+    /// relies on new messages coming last.
     private func inOrderOfPublication(_ deliveries: [Delivery]) throws(ControlFailure) -> [Delivery] {
         var ids: [UInt64] = []
         for delivery in deliveries { ids.append(try self.database.message(at: delivery.offset).id) }
         func spread(_ ids: [UInt64]) -> UInt64 { (ids.max() ?? 0) - (ids.min() ?? 0) }
-        // In the byte order of mosquitto's machine, the IDs are closer together.
+        // The file has the byte order of mosquitto's machine, which is the order in which the IDs are closer together.
         if spread(ids.map(\.byteSwapped)) <= spread(ids) { ids = ids.map(\.byteSwapped) }
         return zip(ids, deliveries).sorted { $0.0 < $1.0 }.map(\.1)
     }
 
-    /// mosquitto saves the user name that a client has sent, even if the listener ignores it.
+    /// Whether the client's listener does not authenticate. mosquitto saves the user name that a client has sent, even
+    /// if the listener ignores it.
     private func isOnOpenListener(_ client: MosquittoDatabase.Client) -> Bool {
         self.target.portsWithoutAuthentication.contains(Int(client.listenerPort))
     }
@@ -259,12 +263,13 @@ struct MosquittoContent {
         )
     }
 
-    /// Does what mosquitto would have done at PUBREL. The publisher has PUBREC, and will not send the message again.
+    /// Routes an incoming QoS 2 message as mosquitto would have done at PUBREL. The publisher has received PUBREC, and
+    /// will not send the message again.
     private mutating func route(_ entry: MosquittoDatabase.Entry) throws(ControlFailure) {
         guard let (offset, message) = try self.liveMessage(entry.message) else { return }
         if message.retain {
             let database: MosquittoDatabase = self.database
-            // All messages have been decoded once.
+            // Decoding cannot fail, because every message was already decoded when the file was validated.
             self.retained.removeAll {
                 (try? database.message(at: $0).message.topic.utf8.elementsEqual(message.topic.utf8)) == true
             }

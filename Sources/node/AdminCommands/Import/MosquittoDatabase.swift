@@ -14,9 +14,10 @@ struct MosquittoDatabase {
         var expirySeconds: UInt32
         /// Seconds since the Unix epoch; 0 if the client was connected.
         var expiresAt: Int64
-        /// The name of an earlier client, which mosquitto has written for this anonymous one.
+        /// The user name of an earlier client, which mosquitto has wrongly saved for this anonymous client.
         fileprivate var staleUserName: String?
-        /// Whether `userName` could be such a name too.
+        /// Whether `userName` may also have been copied from an earlier client, so that this client is in fact
+        /// anonymous.
         var mayBeAnonymous: Bool = false
     }
 
@@ -154,7 +155,8 @@ struct MosquittoDatabase {
         return String(decoding: try fields.bytes(length), as: UTF8.self)
     }
 
-    /// mosquitto accepts a Response Topic that is empty or has wildcards. Returns nil if the properties have none.
+    /// Removes a Response Topic that is empty or has wildcards, which mosquitto accepts. Returns nil if the properties
+    /// contain no such topic.
     private static func withoutInvalidResponseTopic(_ properties: ChunkFields) throws(ControlFailure) -> ByteBufferView?
     {
         var fields: ChunkFields = properties
@@ -162,7 +164,8 @@ struct MosquittoDatabase {
         let first: Int = fields.offset
         while fields.offset < fields.end {
             let (start, kind): (Int, UInt8) = (fields.offset, try fields.integer())
-            // These are Payload Format Indicator, Message Expiry Interval and User Property. All others have one length.
+            // 0x01 is Payload Format Indicator, 0x02 is Message Expiry Interval, and 0x26 is User Property, which has
+            // two strings. Any other property has one length-prefixed value.
             if kind == 0x26 { _ = try fields.bytes(fields.length()) }
             let value: ByteBufferView = try fields.bytes(kind == 0x01 ? 1 : kind == 0x02 ? 4 : fields.length())
             guard kind == 0x08, !TopicName.isValid(String(decoding: value, as: UTF8.self)) else { continue }
@@ -262,8 +265,9 @@ struct MosquittoDatabase {
             expirySeconds: expirySeconds,
             expiresAt: expiresAt
         )
-        // Before 2.1, an anonymous client gets the previous chunk's name with its length byte-swapped. The result is
-        // alternately that name followed by NUL and arbitrary memory, and an exact copy of it.
+        // Before 2.1, mosquitto saves an anonymous client with the previous chunk's user name, and swaps the bytes of
+        // that name's length. Consecutive anonymous clients therefore alternate between that name followed by NUL and
+        // arbitrary memory, and an exact copy of the name.
         var lookahead: ChunkFields = fields
         let name: ByteBufferView = try lookahead.bytes(userLength)
         if name.contains(0) {

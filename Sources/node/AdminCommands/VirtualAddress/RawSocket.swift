@@ -25,8 +25,8 @@ package final class RawSocket {
         guard descriptor >= 0 else { throw .last }
         (self.descriptor, self.source, self.number) = (descriptor, source, number)
         #if os(Linux)
-        // Packets for hosts that do not respond to ARP occupy the buffer for seconds, and must leave room for the
-        // others.
+        // The send buffer is large, because packets for hosts that do not respond to ARP occupy it for seconds and must
+        // not block other packets.
         self.set(SOL_SOCKET, SO_SNDBUFFORCE, to: 64 << 20)
         #endif
         // VRRP requires this value.
@@ -63,7 +63,7 @@ package final class RawSocket {
         return (Array(buffer[12..<16]), Array(buffer[headerLength..<count]))
     }
 
-    /// In network order.
+    /// The value's bytes in network order.
     static func bytes(_ value: UInt16) -> [UInt8] { [UInt8(value >> 8), UInt8(value & 0xFF)] }
 
     /// The checksum of RFC 1071.
@@ -73,7 +73,7 @@ package final class RawSocket {
         return ~UInt16(sum)
     }
 
-    /// The socket works without these options.
+    /// Sets a socket option. Errors are ignored, because the socket also works without these options.
     private func set(_ level: CInt, _ option: CInt, to value: CInt) {
         var value = value
         setsockopt(self.descriptor, level, option, &value, socklen_t(MemoryLayout<CInt>.size))

@@ -11,8 +11,9 @@ import Darwin
 
 /// `node wake`: makes the clients of the virtual address's previous holder reconnect.
 ///
-/// A client responds to an unexpected TCP ACK with its connection's sequence numbers, and this host's kernel then
-/// resets the connection, which it does not know. A connection that is open at this host is not affected.
+/// The command sends each client an unexpected TCP ACK. The client responds with its connection's sequence numbers, and
+/// this host's kernel, which does not know the connection, resets it. A connection that is open at this host is not
+/// affected.
 struct WakeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "wake",
@@ -20,8 +21,8 @@ struct WakeCommand: ParsableCommand {
         discussion: "keepalived runs this command as root when this host takes the address."
     )
 
-    /// The pauses between rounds, in milliseconds. A client may not know the new holder's Ethernet address yet, and Linux
-    /// responds to such a packet at most twice a second.
+    /// The pauses between rounds, in milliseconds. Several rounds are needed, because a client may not know the new
+    /// holder's Ethernet address yet, and Linux responds to an unexpected ACK at most twice a second.
     private static let pauses: [UInt32] = [100, 500, 600, 900, 900]
     private static let tcp: UInt8 = 6
 

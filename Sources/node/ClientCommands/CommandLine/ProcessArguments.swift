@@ -9,9 +9,9 @@ import Darwin
 
 /// The command line of this process.
 ///
-/// On Linux the Swift runtime searches for it beside the environment. If a preloaded library has set a variable, as
-/// monitoring agents do, it finds nothing or something wrong there. A node would then start without its flags, and
-/// without its password file it would admit everybody.
+/// On Linux, the Swift runtime looks for the arguments next to the environment in memory. If a preloaded library has
+/// set a variable, as monitoring agents do, the runtime finds no arguments or wrong ones. A node would then start
+/// without its flags, and without its password file it would admit everybody.
 package enum ProcessArguments {
     /// The words after the program's name.
     ///
@@ -66,7 +66,8 @@ package enum ProcessArguments {
         return words.map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Empty on systems other than Linux, where the runtime's result is reliable.
+    /// The contents of `/proc/self/cmdline`. They are empty on systems other than Linux, where the runtime's result is
+    /// reliable.
     private static func kernelBytes() -> [UInt8] {
         guard let file = fopen("/proc/self/cmdline", "r") else { return [] }
         defer { fclose(file) }

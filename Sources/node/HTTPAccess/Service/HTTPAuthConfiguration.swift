@@ -8,7 +8,7 @@ package struct HTTPAuthConfiguration: Sendable {
     package var headerFile: String?
     /// The trusted certificate authorities; nil for the system's.
     package var trustFile: String?
-    /// Below the broker's limit of ten seconds for a decision.
+    /// The request timeout, which must be below the broker's limit of ten seconds for a decision.
     package var timeoutSeconds: Int = 5
     package var cacheSeconds: Int = 60
     package var loginCacheSeconds: Int = 0

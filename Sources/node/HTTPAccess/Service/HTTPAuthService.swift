@@ -83,7 +83,8 @@ package final class HTTPAuthService: AuthenticationService, TopicService {
         var client: AcceptedClient = AcceptedClient(userName: request.userName == "" ? nil : request.userName)
         if let expiry: JWTClaimValue = members["expire_at"], expiry != .null {
             guard let seconds: UInt64 = expiry.seconds else { return .unavailable("'expire_at' is not a timestamp") }
-            // As seconds, such a value would lie after the year 5000, and the client would never be disconnected.
+            // A value this large is taken as milliseconds. As seconds, it would lie after the year 5000, and the client
+            // would never be disconnected.
             client.expiresAt = seconds >= 100_000_000_000 ? seconds / 1_000 : seconds
         }
         if let acl: JWTClaimValue = members["acl"], acl != .null {

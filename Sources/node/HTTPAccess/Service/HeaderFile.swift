@@ -3,7 +3,7 @@ import Synchronization
 
 /// The request headers from a file of `Name: value` lines. Errors never quote the file, which usually holds a token.
 final class HeaderFile: Sendable {
-    /// These determine how requests and responses are framed.
+    /// The headers that the file may not set, because they determine how requests and responses are framed.
     private static let reserved: Set<String> = [
         "accept-encoding", "connection", "content-length", "expect", "transfer-encoding", "upgrade",
     ]
@@ -18,7 +18,7 @@ final class HeaderFile: Sendable {
 
     var headers: [HTTPHeader] { self.content.withLock { $0 } }
 
-    /// Blocks. An invalid file leaves the headers unchanged.
+    /// Reads the file again, blocking the thread. An invalid file leaves the headers unchanged.
     func reload() throws(AccessFileError) {
         let headers: [HTTPHeader] = try Self.parse(FileContents.readText(self.path, bytesMax: 64 * 1024))
         // A file is empty while it is being rewritten. Without its token, the service would deny every message.
@@ -48,7 +48,7 @@ final class HeaderFile: Sendable {
         return headers
     }
 
-    /// RFC 9110, section 5.6.2.
+    /// Whether a character is allowed in a header name (RFC 9110, section 5.6.2).
     private static func isToken(_ character: Character) -> Bool {
         character.isASCII && (character.isLetter || character.isNumber || "!#$%&'*+-.^_`|~".contains(character))
     }

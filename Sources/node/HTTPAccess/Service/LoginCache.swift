@@ -15,7 +15,8 @@ final class LoginCache: Sendable {
         self.lifetime = .seconds(seconds)
     }
 
-    /// A keyed digest, so that no password stays in memory. A user name cannot contain NUL.
+    /// A keyed digest of the credentials, so that no password stays in memory. NUL separates the two, because a user
+    /// name cannot contain it.
     func key(_ request: AuthenticationRequest) -> [UInt8] {
         let prefix = [UInt8]("\(request.userName ?? "")\0".utf8)
         return HMACSHA256.code(of: prefix + (request.password ?? []), key: self.secret)

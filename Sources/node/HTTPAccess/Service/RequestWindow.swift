@@ -1,18 +1,18 @@
 /// Decides when requests are sent to one URL. A value without I/O or clock.
 ///
-/// A service works on a request even after its sender has given up. Requests therefore queue here, and only as many are
-/// in flight as the service responds well within the timeout.
+/// A service works on a request even after its sender has given up. Requests therefore queue here, and the number in
+/// flight is limited to what the service can answer well within the timeout.
 struct RequestWindow<Request: Equatable> {
     typealias Instant = ContinuousClock.Instant
 
     struct Flight {
         var sentAt: Instant
-        /// How many requests were in flight with it, including itself.
+        /// The number of requests in flight when this one was sent, including itself.
         var depth: Int
     }
 
     private static var initialLimit: Int { 8 }
-    /// A client that has waited longer may give up before the response.
+    /// How long a request counts as recent. A client that has waited longer may give up before the response.
     private static var freshTime: Duration { .seconds(1) }
 
     private let timeout: Duration
@@ -51,7 +51,7 @@ struct RequestWindow<Request: Equatable> {
         return (self.waiting.remove(at: index).request, Flight(sentAt: now, depth: self.inFlight))
     }
 
-    /// A request that `next` returned needed no response.
+    /// Records that a request returned by `next` did not have to be sent.
     mutating func onSkipped() {
         self.inFlight -= 1
     }

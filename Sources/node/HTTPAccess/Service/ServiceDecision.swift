@@ -8,7 +8,7 @@ import Foundation
 
 /// The meaning of an authentication service's response.
 enum ServiceDecision: Hashable, Sendable {
-    /// With the members of an EMQX response.
+    /// Access is allowed. The value holds the JSON members of an EMQX response, and is empty for other formats.
     case allowed([String: JWTClaimValue])
     case denied(status: Int)
     /// The reason never quotes the response, which could echo a password.
@@ -25,7 +25,8 @@ enum ServiceDecision: Hashable, Sendable {
         case 200: self = Self.read(response, format)
         case 201 where format == .rabbitMQ, 201...299 where format.isGoAuth: self = Self.read(response, format)
         case 400...499 where response.status != 408 && response.status != 429:
-            // Proxies send these too. Where the body carries the decision, only an explicit denial counts.
+            // Proxies also send these statuses. In a format whose body carries the decision, only an explicit denial
+            // counts.
             let denied: ServiceDecision = .denied(status: response.status)
             if format == .goAuth || format != .goAuthText && Self.read(response, format) == denied { self = denied }
         default: break
@@ -59,7 +60,7 @@ enum ServiceDecision: Hashable, Sendable {
     }
 
     private static func object(_ body: [UInt8]) -> [String: JWTClaimValue]? {
-        // The decoder's errors quote the input.
+        // The error is discarded, because the decoder's errors quote the input.
         try? JSONDecoder().decode(KnownMembers.self, from: Data(body)).values
     }
 }

@@ -77,7 +77,7 @@ final class ServiceEndpoint: Sendable {
                 self.window.withLock { $0.onSkipped() }
                 pending.reply.yield(.allowed([:]))
             } else {
-                // It outlives a client that gives up, because the service remains busy with it.
+                // The request continues even if its client gives up, because the service remains busy with it.
                 Task { await self.complete(pending, flight) }
             }
         }
@@ -135,7 +135,8 @@ struct OutageReports {
     private var isReported: Bool = false
     private var failure: (reason: String, time: ContinuousClock.Instant)?
 
-    /// Without further requests, nothing would ever show that the service has recovered.
+    /// The reason for the latest failure. It expires after five minutes, because without further requests nothing would
+    /// show that the service has recovered.
     func reason(now: ContinuousClock.Instant) -> String? {
         self.failure.flatMap { now - $0.time < .seconds(300) ? $0.reason : nil }
     }

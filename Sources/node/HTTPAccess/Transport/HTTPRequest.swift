@@ -15,7 +15,7 @@ package struct HTTPRequest: Sendable {
     package var headers: [HTTPHeader] = []
     package var body: [UInt8] = []
     package var responseBytesMax: Int
-    /// Covers everything from waiting for a connection to the last byte of the response.
+    /// The time limit for the whole request, from waiting for a connection to the last byte of the response.
     package var timeout: Duration
 }
 

@@ -9,13 +9,14 @@ import Support
 
 /// Sends requests to one URL over a bounded pool of HTTP/1.1 connections, which are closed when it is released.
 package final class HTTPRequester: HTTPRequesting {
-    /// Further requests wait for a connection, within their timeout.
+    /// The size of the pool. Further requests wait for a connection, within their timeout.
     static let connectionsMax: Int = 128
 
     private let url: HTTPURL
     private let resolver: PlainHostResolver
     private let client: HTTPClient
-    /// Never reuses a connection. When one pooled connection turns out to be closed, the others may be closed too.
+    /// The client for retries. It never reuses a connection, because if one pooled connection has been closed, the
+    /// others may be closed too.
     private let retryClient: HTTPClient
 
     /// - Parameter trustFile: a PEM file of certificate authorities, which is read now; nil for the system's.
@@ -54,7 +55,8 @@ package final class HTTPRequester: HTTPRequesting {
         }
     }
 
-    /// NIOSSL's own check also accepts a certificate for the address to which the name resolves, which would trust DNS.
+    /// Verifies the server's name. NIOSSL's own check also accepts a certificate for the address to which the name
+    /// resolves, which would mean trusting DNS.
     private static func verifyName(of channel: any Channel, _ url: HTTPURL, trustFile: String?) throws {
         var settings: ClientTLS = ClientTLS()
         settings.trustFile = trustFile
@@ -104,7 +106,8 @@ package final class HTTPRequester: HTTPRequesting {
         }
     }
 
-    /// A cancelled `Task.sleep` keeps its memory until its deadline, which adds up at thousands of requests a second.
+    /// Sleeps on an event loop timer. A cancelled `Task.sleep` keeps its memory until its deadline, which adds up at
+    /// thousands of requests a second.
     private static func sleep(for duration: Duration) async throws {
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
         let timer: Scheduled<Void> = loop.scheduleTask(in: TimeAmount(duration)) {}

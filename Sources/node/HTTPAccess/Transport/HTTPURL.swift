@@ -4,7 +4,7 @@ import Support
 /// An `http` or `https` URL. Its description and errors omit the credentials and the query.
 package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
     package let isEncrypted: Bool
-    /// An IPv6 address has no brackets.
+    /// The host name or IP address, without the brackets of an IPv6 address.
     package let host: String
     package let port: Int
     package let description: String

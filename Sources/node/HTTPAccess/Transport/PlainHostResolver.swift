@@ -7,10 +7,10 @@ import Synchronization
 /// Requests are sent to these addresses and not to the name, so no second lookup can bypass the policy.
 final class PlainHostResolver: Sendable {
     private struct State {
-        /// Shared by concurrent requests, because each lookup blocks a thread.
+        /// The latest lookup. Concurrent requests share it, because each lookup blocks a thread.
         var lookup: EventLoopFuture<[SocketAddress]>?
         var expiry: NIODeadline = .distantFuture
-        /// The most recent failure is last.
+        /// The addresses that have failed, with the most recent failure last.
         var failed: [SocketAddress] = []
     }
 

@@ -27,7 +27,7 @@ struct BridgeKey: Sendable {
     let name: String
     let kind: Kind
 
-    /// In display order.
+    /// All keys, in display order.
     static let all: [BridgeKey] = [
         BridgeKey(name: "to", kind: .list(\.addresses)),
         Self.scalar("client-id", \.clientID, valid: "a string", parse: { $0 }, format: { $0 }),

@@ -29,7 +29,8 @@ struct BridgeList: Sendable {
 
     /// Checks the certificate and password files. This blocks.
     ///
-    /// - Parameter node: the name of this node, if known. It need not have the files of bridges that it cannot run.
+    /// - Parameter node: the name of this node, if known. The node need not have the files of bridges that it cannot
+    ///   run.
     func checkFiles(on node: String?) throws(NodeError) {
         for definition in self.definitions where definition.configuration.mayRun(on: node ?? "") {
             do {

@@ -4,7 +4,8 @@ import Support
 /// Reads `bridges` in the settings file.
 struct BridgeSection {
     static let key: String = "bridges"
-    /// Bounds the work, because aliases can repeat a large part of the file.
+    /// The maximum number of YAML nodes to read. It bounds the work, because aliases can repeat a large part of the
+    /// file.
     private static let nodesMax: Int = 20_000
 
     private(set) var definitions: [BridgeDefinition] = []
@@ -156,7 +157,7 @@ struct BridgeSection {
     }
 
     private func describeUnknown(_ text: String) -> String {
-        // The rest is a value, and may be a password.
+        // Only the name is shown, because any text after it is a value and may be a password.
         let name: String = String(text.prefix { $0 != ":" && $0 != "=" && !$0.isWhitespace })
         guard name == text else { return "expected a colon and a space after \(name)" }
         guard self.problems.count < ConfigurationFile.suggestionsMax else { return "unknown key \(name)" }

@@ -17,7 +17,8 @@ extension MosquittoAccessPlugin {
         return "\(ProgramName.current) user import " + (isPlain ? path : "'\(path.replacing("'", with: "'\\''"))'")
     }
 
-    /// Whether the node accepts all URLs. Omitting the one for topics would allow every topic.
+    /// Whether the node accepts all of the plugin's URLs. An invalid one cannot simply be omitted, because without the
+    /// ACL URL every topic would be allowed.
     var hasValidURLs: Bool {
         ["http_getuser_uri", "http_aclcheck_uri", "http_superuser_uri"].compactMap { self.options[$0] }.allSatisfy {
             (try? HTTPURL(self.url($0)))?.mayBeReached(under: .privateAddresses) == true

@@ -1,6 +1,6 @@
 /// The dynamic security plugin or mosquitto-go-auth, with its options.
 ///
-/// Their counterparts apply to a whole node, so only one configuration of one plugin is converted.
+/// Dunlin's equivalents of these plugins apply to a whole node, so only one configuration of one plugin is converted.
 struct MosquittoAccessPlugin {
     enum Kind {
         case dynamicSecurity, goAuth

@@ -15,9 +15,9 @@ struct MosquittoConfiguration {
     }
 
     private(set) var broker = Section()
-    /// Each begins with the broker's lines, because some of those apply to all listeners.
+    /// The listeners' sections. Each begins with the broker's lines, because some of those apply to all listeners.
     private(set) var listeners: [Section] = []
-    /// Each begins with its `connection` line.
+    /// The bridges' sections. Each begins with its `connection` line.
     private(set) var bridges: [Section] = []
     /// No line opens a listener, so mosquitto serves its own host only.
     let isLocalOnly: Bool

@@ -13,7 +13,7 @@ struct MosquittoLine: Equatable {
     /// The line applies the `MosquittoAccessPlugin` that is converted.
     var usesAccessPlugin: Bool = false
 
-    /// Numbers and switches end at a space, so a comment may follow them.
+    /// The words of the value, up to a comment. Numbers and switches end at a space, so a comment may follow them.
     var words: [String] {
         self.value.split(whereSeparator: \.isWhitespace).prefix { !$0.hasPrefix("#") }.map(String.init)
     }

@@ -6,11 +6,11 @@ enum MosquittoOption {
     /// What an option applies to.
     enum Scope {
         case broker
-        /// The listener above it.
+        /// The option applies to the listener above it.
         case listener
-        /// The listener with `per_listener_settings`, else all of them.
+        /// The option applies to its own listener with `per_listener_settings`, and otherwise to all listeners.
         case security
-        /// The `connection` above it in the same file.
+        /// The option applies to the `connection` above it in the same file.
         case bridge
     }
 
@@ -26,7 +26,7 @@ enum MosquittoOption {
     /// The option restricts access and has no equivalent. Its listeners are disabled, because they would otherwise
     /// admit more clients.
     case guarding(Scope, String)
-    /// It belongs to the plugin above it.
+    /// The option belongs to the plugin above it.
     case detail(of: String)
 
     /// Nil for an unknown name.

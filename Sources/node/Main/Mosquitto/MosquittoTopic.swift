@@ -32,7 +32,8 @@ struct MosquittoTopic: Hashable {
     static func addRules(for topics: [MosquittoTopic], to bridge: inout BridgeConfiguration) {
         var seen: Set<MosquittoTopic> = []
         let distinct: [MosquittoTopic] = topics.filter { seen.insert($0).inserted }
-        // Rules under `both` rank last, so they are split wherever the order can affect a topic.
+        // Rules under `both` are matched last, so a two-way rule is split into `out` and `in` wherever the order can
+        // affect a topic.
         let orderMatters: Bool = Set(distinct.map { [$0.localPrefix, $0.remotePrefix] }).count > 1
         for topic in distinct.filter(\.hasPrefix) + distinct.filter({ !$0.hasPrefix }) {
             if topic.direction == .both, !(orderMatters && topic.hasPrefix) {

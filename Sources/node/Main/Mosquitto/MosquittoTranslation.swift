@@ -6,7 +6,8 @@ import Support
 ///
 /// Comments never quote the values of unknown options or credentials, which may be passwords.
 struct MosquittoTranslation {
-    /// More than a node accepts, so that the surplus can be removed from the result.
+    /// The most listeners that are converted. It exceeds a node's limit, so that the operator can remove the surplus
+    /// from the result.
     private static let listenersMax: Int = 2 * ListedListener.countMax
     private static let pemBytesMax: Int = 16 * 1024 * 1024
 
@@ -20,7 +21,7 @@ struct MosquittoTranslation {
     /// The command that imports a plugin's users.
     let importCommand: String?
     let usersFile: String?
-    /// Nil without persistence.
+    /// The path of mosquitto's database; nil without persistence.
     let databaseFile: String?
     /// The names of the bridges, by the client IDs of their local sessions in mosquitto.
     private(set) var bridgeNames: [String: String] = [:]
@@ -290,7 +291,7 @@ struct MosquittoTranslation {
         let file = destinations.last { $0.word == "file" }
         self.node.set("log-file", from: file) { line in
             let path = String(line.value.dropFirst(line.word.count).drop(while: \.isWhitespace))
-            // That folder belongs to the user mosquitto.
+            // mosquitto's own log folder belongs to the user mosquitto, so the node logs to another folder.
             return path.hasPrefix("/var/log/mosquitto") ? "/var/log/dunlin/dunlin.log" : path
         }
         for line in destinations where line != file {

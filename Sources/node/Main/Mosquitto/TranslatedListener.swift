@@ -117,8 +117,9 @@ struct TranslatedListener {
         if let plugin { self.checkAccess(with: plugin, isOpen: isOpen) }
     }
 
-    /// A plugin checks the topics of all clients on its own listeners. Its counterpart applies to all listeners, but
-    /// does not restrict clients that are authenticated in another way.
+    /// Disables a listener on which the conversion would widen access. A mosquitto plugin checks the topics of all
+    /// clients on its own listeners. Dunlin's equivalent applies to all listeners, but does not restrict clients that
+    /// are authenticated in another way.
     private mutating func checkAccess(with plugin: MosquittoAccessPlugin, isOpen: Bool) {
         guard self.section.usesAccessPlugin else {
             guard isOpen, self.aclPath == nil else {
@@ -188,7 +189,7 @@ struct TranslatedListener {
                 self.settings.note(line, "clients need TLS 1.2 or later")
             }
         }
-        // Needed without client certificates too, because it completes the server's certificate chain.
+        // `tls-ca` is set even without client certificates, because it completes the server's certificate chain.
         self.settings.set("tls-ca", from: self.section["cafile"], \.value)
         self.settings.note(
             self.section["capath"],

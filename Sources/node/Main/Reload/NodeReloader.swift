@@ -18,7 +18,7 @@ actor NodeReloader {
     private let node: ClusterNode
     private let log: LogStream
     private let logger: Logger
-    /// Nil without a settings file, as flags and variables cannot change.
+    /// The path of the settings file. Without one, no settings are reloaded, because flags and variables cannot change.
     private let path: String?
     private let startupEntries: [String: SettingEntry]
     private var items: [SettingsRequest.Item]
@@ -79,7 +79,8 @@ actor NodeReloader {
         response.errors.append(error)
     }
 
-    /// Blocks. Returns nil for a pipe or terminal, which could block for minutes.
+    /// Reads and checks the settings, blocking the thread. Returns nil for a pipe or terminal, which could block for
+    /// minutes.
     private static func read(_ path: String, on node: String) throws -> Settings? {
         var status: stat = stat()
         if stat(path, &status) == 0, status.st_mode & S_IFMT != S_IFREG { return nil }

@@ -4,7 +4,7 @@ import DunlinControl
 struct SettingsChange: Sendable {
     /// The settings in force afterwards.
     let items: [SettingsRequest.Item]
-    /// The same for the values that `items` hides.
+    /// The unredacted values of the secret settings in force afterwards, which `items` hides.
     let secrets: [String: String]
     let appliedKeys: [String]
     /// Changed settings that require a restart.

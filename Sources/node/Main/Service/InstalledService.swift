@@ -23,7 +23,7 @@ struct InstalledService {
 
     static let name: String = "dunlin.service"
 
-    /// In systemd's order of precedence.
+    /// The directories of unit files, in systemd's order of precedence.
     private static let directories: [String] = ["/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib"].map {
         $0 + "/systemd/system/"
     }

@@ -24,7 +24,8 @@ final class ServiceWatchdog: Sendable {
     private let queue = DispatchQueue(label: "dunlin.watchdog")
     private let state = Mutex(State())
 
-    /// Starts feeding, until the process ends. Fails unless a service manager expects that of this process.
+    /// Starts feeding the watchdog until the process exits. Returns nil unless a service manager has enabled a watchdog
+    /// for this process.
     init?() {
         let environment: [String: String] = ProcessInfo.processInfo.environment
         let process: String = "\(ProcessInfo.processInfo.processIdentifier)"
@@ -37,7 +38,7 @@ final class ServiceWatchdog: Sendable {
         self.queue.async { self.feed() }
     }
 
-    /// Replaces the loops that must respond. They must run until the next call.
+    /// Replaces the loops that must respond. They must not be shut down before the next call.
     func watch(_ loops: [any EventLoop]) {
         self.state.withLock { $0.loops = loops }
     }

@@ -1,8 +1,8 @@
 /// Accepts `a,b` for several values of a list setting.
 enum CommaLists {
-    /// Other lists hold paths or user names, which may contain commas.
+    /// The list settings whose values are split. Other lists hold paths or user names, which may contain commas.
     private static let keys: Set<String> = ["join", "protocol-version", "ws-origin"]
-    /// The argument parser's time grows quadratically with the number of values.
+    /// The maximum number of values, because the argument parser's time grows quadratically with their number.
     private static let valuesMax: Int = 1000
 
     /// The individual values of a setting. What cannot be split is left for the setting's parser to refuse.

@@ -19,9 +19,10 @@ struct ConfigurationFile {
     static let suggestionsMax: Int = 20
     /// How much text of keys and values is read, as aliases can repeat a long one.
     private static let textBytesMax = 2 * Self.bytesMax
-    /// The argument parser's time grows with the square of the number of values.
+    /// The maximum number of list items in a file, because the argument parser's time grows quadratically with their
+    /// number.
     private static let listItemsMax: Int = 1000
-    /// Later errors and log lines may quote a value, such as a path.
+    /// The maximum length of a value, because errors and log lines may quote it.
     static let valueBytesMax: Int = 16 * 1024
     private static let tooMuch = "the file has too many levels or entries"
 
@@ -142,7 +143,7 @@ struct ConfigurationFile {
     }
 
     private mutating func readListeners(_ keyNode: YAMLNode, _ value: YAMLNode) {
-        // Parsing nothing throws only if the declaration of the keys is wrong.
+        // Parsing an empty argument list throws only if the declaration of the keys is wrong.
         guard let items = value.sequence, items.count <= ListedListener.countMax,
             items.allSatisfy({ $0.mapping != nil }),
             let catalogue = try? SettingCatalogue(ListedListener.parse([]))
@@ -152,8 +153,8 @@ struct ConfigurationFile {
             return self.report(keyNode, "\(ListedListener.key) takes \(form)")
         }
         self.layer.listeners = []
-        // Each listener has its own node limit, and all may be aliases of one with many errors, so limit the errors
-        // too.
+        // The number of errors is limited too, because each listener has its own limit of YAML nodes, and all listeners
+        // may be aliases of one with many errors.
         for node in items where self.layer.problems.count <= Self.nodesMax {
             var item = ConfigurationFile(path: self.path, catalogue: catalogue)
             item.listenerPrefix = " for a listener"

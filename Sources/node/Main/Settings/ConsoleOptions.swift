@@ -69,7 +69,8 @@ extension NodeOptions {
         var configuration = ConsoleConfiguration()
         configuration.port = port
         configuration.host = self.consoleHost
-        // The console's own default also follows users that appear while the node runs.
+        // Otherwise `anonymous` stays unset, so that the console's default policy can react to users that are added
+        // while the node runs.
         if self.console.consoleAnonymous != nil || self.consoleAnonymous == .nobody {
             configuration.anonymous = self.consoleAnonymous
         }

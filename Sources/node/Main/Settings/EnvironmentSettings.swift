@@ -37,11 +37,11 @@ enum EnvironmentSettings {
         text.split { $0 == "," || $0.isWhitespace }.map(String.init)
     }
 
-    /// Kubernetes sets variables for each service of the namespace. For one named `dunlin` or `dunlin-mqtt` these look
-    /// like settings, and must not prevent a start.
+    /// Whether Kubernetes has set the variable to describe a service of the namespace. For a service named `dunlin` or
+    /// `dunlin-mqtt`, such variables look like settings, and must not prevent a start.
     private static func isServiceLink(_ name: String, _ text: String) -> Bool {
         if name == Self.variable("uplink-to") { return false }
-        // Ignoring one of these would start the node without its protection.
+        // A secret setting is never ignored, because the node would then start without its protection.
         if SecretSettings.keys.contains(where: { Self.variable($0) == name }) { return false }
         if ["tcp://", "udp://", "sctp://"].contains(where: text.hasPrefix) { return true }
         if name.hasSuffix("_SERVICE_HOST") || name.hasSuffix("_SERVICE_PORT") || name.contains("_SERVICE_PORT_") {

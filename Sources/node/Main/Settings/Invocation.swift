@@ -27,14 +27,15 @@ struct Invocation {
         try Settings(arguments: self.arguments, environment: self.environment, readFile: ConfigurationFile.text)
     }
 
-    /// Puts the settings of the installed service before these, and says so on standard error.
+    /// Adds the installed service's settings, which this invocation's own settings override, and reports that on
+    /// standard error.
     ///
-    /// - Parameter service: nil to do that only if these have no settings of their own.
+    /// - Parameter service: whether to add them; nil to add them only if this invocation has no settings of its own.
     func including(service: Bool?, _ options: NodeOptions) throws -> Invocation {
         let hasSettings: Bool = self.hasSettings(SettingCatalogue(options))
         let name: String = InstalledService.name
         guard service ?? !hasSettings else {
-            // The hint is not worth an error.
+            // The lookup only decides whether to print a hint, so its errors are ignored.
             if service == nil, (try? InstalledService.find()) != nil {
                 Output.write("The settings of \(name) are not included; add --service for that.\n", to: STDERR_FILENO)
             }
@@ -57,7 +58,7 @@ struct Invocation {
     }
 
     private func hasSettings(_ catalogue: SettingCatalogue) -> Bool {
-        // Administrators set this variable to reach the node.
+        // `DUNLIN_CONTROL_SOCKET` does not count, because administrators set it to reach the node.
         let variables: [SettingEntry] = EnvironmentSettings.read(self.environment, catalogue).entries.filter {
             $0.key != "control-socket"
         }

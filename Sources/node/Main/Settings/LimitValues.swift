@@ -110,8 +110,8 @@ struct MemoryLimit: SettingValue, Equatable {
 
     static let valid = "a size of at least 16M, a percentage from 1% to 100%, or off, such as 2G or 80%"
 
-    /// A node uses more than this right after startup, and would refuse every client. A lower number probably lacks its
-    /// unit.
+    /// The lowest valid size. A node uses more than this right after startup, so with a lower mark it would refuse
+    /// every client. A lower number probably lacks its unit.
     private static let bytesMin = 16 * 1024 * 1024
 
     init(_ mark: BrokerConfiguration.MemoryMark) {

@@ -6,7 +6,8 @@ import DunlinAdminCommands
 /// other settings are.
 struct ListedListener: ParsableArguments {
     static let key = "listeners"
-    /// Their names and ports must fit into the 512 bytes that gossip has for all tags of a node.
+    /// The maximum number of listeners. Their names and ports must fit into the 512 bytes that gossip has for all tags
+    /// of a node.
     static let countMax = 12
 
     enum Transport: String, SettingValue, CaseIterable {

@@ -13,7 +13,7 @@ struct ListenerList {
 
     private(set) var listeners: [ListedListener] = []
     private(set) var problems: [String] = []
-    /// For `node config`.
+    /// The listeners' settings as `node config` lists them.
     private(set) var rows: [SettingsRequest.Item] = []
 
     /// - Parameter node: the node's settings that have a value, by key.
@@ -60,7 +60,7 @@ struct ListenerList {
         }
     }
 
-    /// `mqtt`, then `mqtt2` and so on.
+    /// Reserves and returns the first unused name in the series `mqtt`, `mqtt2` and so on.
     private static func takeName(_ stem: String, _ taken: inout Set<String>) -> String {
         var (name, number) = (stem, 1)
         while !taken.insert(name).inserted {

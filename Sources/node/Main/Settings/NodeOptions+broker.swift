@@ -8,7 +8,7 @@ import Darwin
 #endif
 
 extension NodeOptions {
-    /// The broker that these settings are for.
+    /// The broker's configuration according to these settings.
     var brokerConfiguration: BrokerConfiguration {
         var configuration = BrokerConfiguration()
         configuration.listeners = self.brokerListeners(anyAddress: ClusterNodeConfiguration.anyAddress)

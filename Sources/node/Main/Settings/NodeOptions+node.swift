@@ -4,7 +4,7 @@ import DunlinControl
 import Support
 
 extension NodeOptions {
-    /// The node that these settings are for.
+    /// The node's configuration according to these settings.
     var configuration: ClusterNodeConfiguration {
         var node = ClusterNodeConfiguration(join: self.cluster.join.map(\.text))
         node.broker = self.brokerConfiguration

@@ -18,7 +18,7 @@ enum PlainSpaces {
         let isBehindSign = { (index: Int) in
             text[index].isWhitespace && (text[index - 1] == ":" || index == 1 && first == "-")
         }
-        // Only after the first key: the next colon may belong to the value.
+        // Only the first such whitespace is replaced, because a later colon may belong to the value.
         if let index = text.indices.dropFirst().first(where: isBehindSign), text[index] != "\t" { text[index] = " " }
         return String(blanks.map { $0 == "\t" ? $0 : " " } + text)
     }

@@ -58,7 +58,7 @@ struct SettingEntry: Equatable {
         guard let number = Double(value), number > 0, number < 1_000_000 else { return nil }
         func isValid(_ candidate: String) -> Bool {
             let entry = SettingEntry(key: self.key, values: [candidate], source: self.source)
-            // The error itself does not matter: it only means that this is invalid too.
+            // The error is ignored, because it only means that the candidate is invalid too.
             return (try? setting.parser.parse(entry.arguments(setting.kind))) != nil
         }
         let share = number < 1 ? "\(Int((number * 100).rounded()))%" : "\(value)%"
@@ -115,7 +115,7 @@ struct SettingLayer: Equatable {
         guard !self.entries.isEmpty else { return }
         let settings = self.entries.map { catalogue[$0.key] ?? SettingCatalogue.Setting(key: $0.key, kind: .value) }
         let arguments = zip(self.entries, settings).flatMap { $0.arguments($1.kind) }
-        // This error does not matter, as each wrong entry has its own.
+        // This error is ignored, because each invalid entry is parsed again to get its own error.
         guard (try? settings[0].parser.parse(arguments)) == nil else { return }
         let problems = zip(self.entries, settings).map { $0.problem($1) }
         self.entries = zip(self.entries, problems).compactMap { $1 == nil ? $0 : nil }

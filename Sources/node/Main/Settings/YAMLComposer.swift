@@ -5,10 +5,12 @@ import CDunlinYAML
 ///
 /// All scalars remain strings, and `<<` is a key like any other.
 struct YAMLComposer {
-    /// Nodes are freed by recursion, and libyaml's time for each token grows with the depth.
+    /// The nesting limit. It is needed because nodes are freed recursively, and libyaml's time for each token grows
+    /// with the depth.
     private static let depthMax = 128
     private static let eventsMax: Int = 100_000
-    /// libyaml compares each `%TAG` directive with all others, and copies its prefix for each use.
+    /// The size limit of all `%TAG` directives. libyaml compares each with all others, and copies its prefix for each
+    /// use.
     private static let directiveBytesMax: Int = 4096
     private static let noMemory = YAMLError.reader(problem: "out of memory", offset: nil)
 
@@ -26,7 +28,8 @@ struct YAMLComposer {
     }
 
     private var open: [Open] = []
-    /// Complete nodes only, so none can contain itself. Aliases share their storage, so they take no more memory.
+    /// The nodes by anchor name. A node is added only when complete, so it cannot contain itself. Aliases share its
+    /// storage, so they take no more memory.
     private var anchors: [String: YAMLNode] = [:]
     private var identities: [TaggedText: Int] = [:]
     private var root: YAMLNode?

@@ -8,9 +8,10 @@ struct YAMLNode {
 
     struct Scalar {
         let string: String
-        /// Neither in quotes nor a block.
+        /// Whether the scalar is neither quoted nor a block scalar.
         let isPlain: Bool
-        /// The same for equal scalars of a document, so that a long text is not compared anew for each of its aliases.
+        /// A number that equal scalars of a document share, so that a long text is not compared again for each of its
+        /// aliases.
         let identity: Int
     }
 

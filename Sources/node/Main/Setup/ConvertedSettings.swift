@@ -8,7 +8,7 @@ import Darwin
 
 /// The files with which a node takes the place of mosquitto.
 struct ConvertedSettings {
-    /// The service's sandbox hides these.
+    /// The folders that the service's sandbox hides.
     private static let hiddenFolders: [String] = ["/home/", "/root/", "/tmp/", "/var/tmp/"]
 
     private(set) var plan: FilePlan
@@ -60,7 +60,8 @@ struct ConvertedSettings {
         ) { [yaml] _ in yaml.text }
     }
 
-    /// The other files stay in place, so that renewed certificates and new passwords take effect.
+    /// Plans copies of the files that the service cannot read. The other files stay in place, so that renewed
+    /// certificates and new passwords take effect.
     private mutating func copyUnreadable(_ paths: [String]) async throws {
         let layout: SiteLayout = self.plan.layout
         let unreadable: [String]? = try await layout.account?.perform {
@@ -68,7 +69,7 @@ struct ConvertedSettings {
                 !$0.hasPrefix("/") || Self.hiddenFolders.contains(where: $0.hasPrefix) || access($0, R_OK) != 0
             }
         }
-        // The trial reports a missing file.
+        // A missing file is skipped here, because the trial import reports it.
         for path in unreadable ?? [] where access(path, F_OK) == 0 {
             let name = String((path.split(separator: "/").last ?? "").filter(SiteLayout.isPathCharacter))
             var copy: String = layout.path("mosquitto/\(name)")

@@ -4,7 +4,7 @@ import Support
 
 /// Where the data of a joining host comes from.
 enum DataOrigin {
-    /// The host has no data, or that of the inviting site.
+    /// The host has no data, or has data of the inviting site.
     case site
     /// The host's disk is a copy of the inviting host's.
     case clone
@@ -15,7 +15,7 @@ enum DataOrigin {
     ///
     /// - Parameters:
     ///   - invited: the inviting member's settings.
-    ///   - current: this host's.
+    ///   - current: this host's settings.
     init(
         _ invitation: Invitation,
         invited: Settings,

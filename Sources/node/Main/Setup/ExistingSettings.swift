@@ -18,10 +18,11 @@ struct ExistingSettings: EditableSettings {
     private let path: String
     private var yaml: SettingsText
     private var environment: SettingsText
-    /// No values remove a setting.
+    /// The new values by key. An empty array removes the setting.
     private var changes: [String: [String]] = [:]
 
-    /// - Returns: nil if the host has no settings yet, apart from its name and place.
+    /// - Returns: nil if the host has no settings yet, apart from `SettingsText.hostKeys`, logging and the control
+    ///   socket.
     init?(_ current: Settings, _ layout: SiteLayout) throws {
         let neutral = SettingsText.hostKeys + ["control-socket", "log-level", "log-format", "log-file"]
         guard current.sources.keys.contains(where: { !neutral.contains($0) }) else { return nil }
@@ -66,7 +67,8 @@ struct ExistingSettings: EditableSettings {
         try self.verify(plan.settings(), changes)
     }
 
-    /// The edits work on lines, which is not enough for every form of YAML, nor for settings in the unit.
+    /// Checks that the edits have worked. They change whole lines, which is not enough for every form of YAML, nor for
+    /// settings in the systemd unit.
     private func verify(_ new: Settings, _ changes: [String: [String]]) throws(SetupError) {
         let lost = self.current.sources.keys.filter { changes[$0] == nil && new.sources[$0] == nil }
         let remaining = changes.keys.filter { key in

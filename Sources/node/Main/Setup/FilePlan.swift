@@ -13,7 +13,8 @@ import Glibc
 import Darwin
 #endif
 
-/// The files that `init` or `join` writes, in order. Nothing is written if one of them would replace the operator's.
+/// The files that `init` or `join` writes, in order. Without `--force`, nothing is written if any of them would replace
+/// a file with other content.
 struct FilePlan {
     enum Access {
         case everybody
@@ -173,7 +174,7 @@ struct FilePlan {
         }
     }
 
-    /// The highest ID leaves the owner or group unchanged.
+    /// The owner, group and mode for a kind of access. An ID of `.max` leaves the owner or group unchanged.
     private func permissions(_ access: Access) -> (uid_t, gid_t, mode_t) {
         switch (access, self.layout.account) {
         case (.everybody, _): (.max, .max, 0o644)

@@ -49,7 +49,8 @@ struct InitCommand: AsyncParsableCommand {
     )
     var hosts: [[String]] = []
 
-    /// Declared for the help. The root command has the setting, and takes it wherever it stands.
+    /// This option is declared only so that it appears in the help. The root command has the same flag, and consumes it
+    /// wherever it appears.
     @Option(help: ArgumentHelp("Unused IPv4 address at which clients reach either of two hosts.", valueName: "addr"))
     var virtualAddress: String?
 

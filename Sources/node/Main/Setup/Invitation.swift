@@ -28,7 +28,8 @@ struct Invitation: Codable, Equatable {
     var address: String?
     /// The names of all known members, by address.
     var members: [String: String] = [:]
-    /// Release 0.5.0 omits these: all of the member's addresses, the living members, and its data directory's ID.
+    /// All of the member's addresses. Release 0.5.0 omits this field, `alive` (the names of the live members) and
+    /// `directory` (the ID of the member's data directory).
     var addresses: [String]?
     var alive: [String]?
     var directory: UInt64?
@@ -87,7 +88,8 @@ struct Invitation: Codable, Equatable {
         return invitation
     }
 
-    /// With `--directory`, the folder `data` is the data directory.
+    /// Whether a file name stays within the settings directory and outside its folder `data`, which is the data
+    /// directory with `--directory`.
     static func isAllowed(name: String) -> Bool {
         let parts: [Substring] = name.split(separator: "/", omittingEmptySubsequences: false)
         return name.allSatisfy(\.isASCII) && SiteLayout.isPlain(name) && parts.first != "data"

@@ -65,7 +65,7 @@ struct JoinCommand: ParsableCommand {
         guard starts else { return services.printStartCommands(hasKeepalived: host.keepalived != nil) }
         try services.startNode()
         let check: CheckRequest.Response = try self.waitForReplicas(services)
-        // Last, so that clients never reach a node without their sessions.
+        // keepalived starts last, so that clients never reach a node that lacks their sessions.
         if host.keepalived != nil { try services.startKeepalived() }
         for message in check.differences.map(\.message) + (check.settings ?? []) {
             report("Warning: \(message.escaped)")
@@ -76,7 +76,7 @@ struct JoinCommand: ParsableCommand {
         )
     }
 
-    /// Another site's users and retained messages must not enter this one.
+    /// Sets aside cloned or foreign data. Another site's users and retained messages must not enter this site.
     private func setDataAside(of host: JoiningHost, _ plan: FilePlan, _ services: SiteServices) throws {
         guard host.origin == .clone || host.origin == .elsewhere && host.hasData else { return }
         let subject = host.origin == .clone ? "The copy of the inviting host's data" : "The data of another site"
@@ -107,7 +107,7 @@ struct JoinCommand: ParsableCommand {
         return "firewalls must allow port \(gossip) (TCP and UDP) and port \(link) (TCP) in both directions"
     }
 
-    /// One reachable member is enough.
+    /// Throws unless the gossip and link ports of at least one member accept connections.
     private func requireOpenPorts(of hosts: [HostPort], _ settings: Settings) throws(SetupError) {
         let (gossip, link): (Int, Int) = Self.ports(settings)
         var closed: [String] = []
@@ -167,7 +167,8 @@ struct JoinCommand: ParsableCommand {
         )
     }
 
-    /// Both hosts would take the address if they could not hear each other. Only the holder's partner can test that.
+    /// Checks that VRRP passes in both directions, because both hosts would otherwise take the address. The test is
+    /// possible only while the partner holds the address.
     private func requireVRRP(_ file: KeepalivedFile, partner: String, _ settings: Settings) throws {
         func isHeldByPartner() throws -> Bool {
             try !HostNetwork().has(file.virtualAddress)

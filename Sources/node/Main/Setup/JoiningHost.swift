@@ -24,7 +24,7 @@ struct JoiningHost {
     /// The inviting member's settings, and those that this host has now.
     private let invited: Settings
     private let current: Settings
-    /// Nil if the site has one host.
+    /// This host's address in the join list; nil if the site has one host.
     private let address: String?
 
     /// The invitation comes from this host's own backup.
@@ -94,7 +94,8 @@ struct JoiningHost {
         var host: [String: String] = ["name": self.name]
         let own: Settings? = self.isRestoring ? self.invited : self.origin == .site ? self.current : nil
         for key in ["zone", "advertise"] { host[key] = self.given[key] ?? own?.given(key) }
-        // An advertised address from the previous join list has moved. Any other is the operator's.
+        // An advertised address from the previous join list is replaced by the host's new address. Any other was chosen
+        // by the operator, and is kept.
         let advertised = own?.options.addresses.advertise?.host
         if self.given["advertise"] == nil, advertised != self.address,
             own?.options.cluster.join.contains(where: { $0.host == advertised }) == true
@@ -165,7 +166,8 @@ struct JoiningHost {
                 certificate: self.invitation.caCertificate,
                 key: self.invitation.caKey
             ) {
-                // The dates are the member's, because a new host may not know the time yet.
+                // The new certificate keeps the validity dates of the member's, because a new host may not know the
+                // time yet.
                 scope.names = scope.names.subtracting(SiteCA.Scope.names(member)).union(
                     SiteCA.Scope.names(own)
                 )

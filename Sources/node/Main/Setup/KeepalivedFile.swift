@@ -56,7 +56,7 @@ struct KeepalivedFile {
     /// Adds the files for this host.
     ///
     /// - Parameter partner: the other host's addresses.
-    /// - Returns: the one on the virtual address's network.
+    /// - Returns: the partner's address on the virtual address's network.
     @discardableResult
     func add(to plan: inout FilePlan, partner: [String], _ network: HostNetwork) throws(SetupError) -> String {
         let address = self.virtualAddress

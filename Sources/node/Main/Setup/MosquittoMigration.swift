@@ -69,7 +69,7 @@ struct MosquittoMigration {
             )
         }
         guard self.translation.closedCount + self.translation.disabledBridgeCount > 0 else { return }
-        // With these files, a reboot could start the bridges before the import.
+        // Dunlin is disabled first, because once these files exist, a reboot could start the bridges before the import.
         if self.controlsServices, !self.setup.dryRun, Self.isMosquittoActive { try Self.disable("dunlin") }
         try converted.plan.apply(force: false, isDryRun: self.setup.dryRun)
         throw SetupError(
@@ -104,7 +104,8 @@ struct MosquittoMigration {
         )
     }
 
-    /// Dunlin is disabled too, so that a reboot cannot start it before the import is complete.
+    /// Stops and disables mosquitto. Dunlin is disabled too, so that a reboot cannot start it before the import is
+    /// complete.
     private func stopBrokers() throws(SetupError) {
         if !self.options.yes, Self.isMosquittoActive {
             guard isatty(STDIN_FILENO) == 1 else {
@@ -121,7 +122,8 @@ struct MosquittoMigration {
         ExternalCommand.succeeds(["systemctl", "is-active", "--quiet", "mosquitto"])
     }
 
-    /// The unit may not exist. Whether a broker has stopped shows when its ports are checked.
+    /// Stops and disables a unit, which need not exist. The later check of the ports shows whether the broker has
+    /// stopped.
     private static func disable(_ unit: String) throws(SetupError) {
         guard !ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", unit]),
             ExternalCommand.succeeds(["systemctl", "is-enabled", "--quiet", unit])

@@ -29,7 +29,7 @@ struct OfflineImport {
     func run(isDryRun: Bool, _ settings: ([String]) throws -> Settings) async throws {
         let folder: String = "/tmp/dunlin-import-\(String(UInt64.random(in: 0...UInt64.max), radix: 36))"
         guard mkdir(folder, 0o700) == 0 else { throw SetupError("cannot create \(folder): \(SystemCallError.last)") }
-        // It contains none of the imported data.
+        // A failure to remove the folder is harmless, because it contains none of the imported data.
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let socket: String = "\(folder)/control"
         let settings: Settings = try settings(

@@ -66,7 +66,7 @@ struct RestoreCommand: ParsableCommand {
         }
     }
 
-    /// The settings come before the data, so that no node can serve it without them.
+    /// Installs the backup. The settings are written before the data, so that no node can serve the data without them.
     private func replaceData(with source: String, _ plan: FilePlan, _ services: SiteServices, hasKey: Bool) throws {
         let layout = plan.layout
         var keeping: Set<String> = [Invitation.backupName]

@@ -3,7 +3,7 @@ import DunlinControl
 extension Settings {
     func value(of key: String) -> String? { self.items.first { $0.setting == key }?.value }
 
-    /// Nil for a default.
+    /// The value of a setting that is set explicitly; nil if it has its default.
     func given(_ key: String) -> String? { self.sources[key] == nil ? nil : self.value(of: key) }
 
     /// Whether a key of the node, a listener or a bridge names a file that the node reads.

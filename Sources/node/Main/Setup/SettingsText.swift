@@ -45,7 +45,7 @@ struct SettingsText {
 
     mutating func append(_ line: String) { self.lines.append(line) }
 
-    /// Replaces the YAML value whose key is on a line, and keeps the comments. No values remove the key too.
+    /// Replaces the YAML value whose key is on a line, and keeps the comments. An empty array removes the key too.
     mutating func setValue(onLine index: Int, to values: [String]) {
         guard self.lines.indices.contains(index), let colon = self.lines[index].firstIndex(of: ":") else { return }
         let line = self.lines[index]

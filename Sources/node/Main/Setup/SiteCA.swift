@@ -13,7 +13,8 @@ import Foundation
 struct SiteCA {
     /// What a host's certificate is valid for.
     struct Scope: Equatable {
-        /// From 1970, so that a device without a clock accepts it, to the date that means "never" (RFC 5280, 4.1.2.5).
+        /// Unlimited validity. It begins in 1970, so that a device without a clock accepts the certificate, and ends at
+        /// the date that means "never" (RFC 5280, 4.1.2.5).
         static let always: ClosedRange<Date> =
             Date(timeIntervalSince1970: 0)...Date(timeIntervalSince1970: 253_402_300_799)
 
@@ -36,7 +37,7 @@ struct SiteCA {
 
         var seconds: Double { self.validity.upperBound.timeIntervalSince(self.validity.lowerBound) }
 
-        /// Whether it has one of the addresses or names. A name may be followed by a domain.
+        /// Whether the certificate lists one of the addresses or names. A listed name may have a domain appended.
         func covers(anyOf hosts: [String]) -> Bool {
             !self.names.isDisjoint(with: Self.names(hosts))
                 || self.names.contains {
@@ -45,13 +46,13 @@ struct SiteCA {
                 }
         }
 
-        /// It begins a day ago, for clients whose clocks show local time.
+        /// A validity period that begins a day ago, for clients whose clocks show local time.
         static func period(seconds: Double) -> ClosedRange<Date> {
             let start = Date(timeIntervalSince1970: max(0, Date().timeIntervalSince1970.rounded(.down) - 86_400))
             return start...min(start + seconds, Self.always.upperBound)
         }
 
-        /// Omits a node name that is not a valid DNS name.
+        /// The subject alternative names for these hosts. A node name that is not a valid DNS name is omitted.
         static func names(_ hosts: [String]) -> Set<GeneralName> {
             Self.includingAddressTexts(
                 hosts.compactMap { (host: String) -> GeneralName? in

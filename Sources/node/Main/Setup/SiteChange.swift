@@ -129,7 +129,8 @@ struct SiteChange {
     private mutating func addSettings(previousVirtualAddress: String?) throws {
         var host = self.given.filter { SettingsText.hostKeys.contains($0.key) }.compactMapValues(\.first)
         if self.isNew { host["name"] = self.name }
-        // Any other advertised address is the operator's, such as that of a NAT router.
+        // The advertised address follows `--hosts`, unless the operator has chosen another one, such as that of a NAT
+        // router.
         let advertised = self.current.options.addresses.advertise?.host
         if host["advertise"] == nil, !self.hosts.isEmpty, !self.otherHosts.isEmpty,
             self.isNew || advertised == nil || advertised == self.previousAddress
@@ -158,7 +159,7 @@ struct SiteChange {
         try settings.add(to: &self.plan, host: host)
     }
 
-    /// Gives a configured host what `--hosts` needs.
+    /// Adds the join list, cluster key and replica settings that `--hosts` requires on a configured host.
     private mutating func addCluster(to settings: inout ExistingSettings) throws {
         let cluster = self.current.options.cluster
         // The key file follows a data directory that has moved.

@@ -25,7 +25,7 @@ struct SiteLayout {
 
     var settingsFile: String { self.path("dunlin.yaml") }
     var environmentFile: String { self.path("dunlin.env") }
-    /// It is in the data directory because the node rewrites it during a key rotation.
+    /// The cluster key file. It is in the data directory, because the node rewrites it during a key rotation.
     var clusterKeyFile: String { "\(self.dataDirectory)/\(Self.clusterKeyName)" }
     /// Nil if the node runs as the current user.
     var account: Account? { self.service == nil ? nil : Account(named: Account.serviceName) }

@@ -63,7 +63,7 @@ struct SiteServices {
 
     /// - Parameter subject: names the data, as the start of a sentence.
     func setDataAside(_ data: DataReplacement, _ subject: String, stopsNode: Bool) throws {
-        // If this fails, the directory is still in use.
+        // If stopping fails, `setAside` reports that the directory is still in use.
         if stopsNode, self.layout.hasSystemd { _ = ExternalCommand.succeeds(["systemctl", "stop", "dunlin"]) }
         do {
             if let folder = try data.setAside() {

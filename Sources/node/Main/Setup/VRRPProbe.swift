@@ -30,7 +30,8 @@ struct VRRPProbe {
 
     func run() -> Outcome {
         guard var packet = self.receive(until: .now() + self.interval * 3 + .seconds(2)) else { return .nothingArrives }
-        // The checksum of version 2 has another form. A holder that is giving up must not be hurried.
+        // The second test is skipped for VRRP version 2, whose checksum has another form, and for a holder that is
+        // already giving up the address.
         guard packet[0] == 0x31, packet[2] != 0 else { return .passes }
         packet[2] = 0
         for _ in 0..<Self.attempts {

@@ -14,13 +14,14 @@ import Darwin
 
 /// Ways to end the process without the cooperation of its other threads.
 enum ProcessExit {
-    /// The open files besides the standard streams, which may be sockets of a service manager.
+    /// The open file descriptors, except the standard streams, because those may be sockets of a service manager.
     private static var descriptors: [CInt] {
         let names: [String] = (try? FileManager.default.contentsOfDirectory(atPath: "/dev/fd")) ?? []
         return names.compactMap { CInt($0) }.filter { $0 > STDERR_FILENO }
     }
 
-    /// Disconnects peers and clients. The kernel would close the sockets only when the last thread has returned from the disk.
+    /// Disconnects peers and clients. On exit, the kernel would close the sockets only once no thread is blocked on the
+    /// disk.
     static func closeSockets() {
         // Other threads still use the descriptors, so these are replaced instead of becoming invalid.
         let null: CInt = open("/dev/null", O_RDWR)
