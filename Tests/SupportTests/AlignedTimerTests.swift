@@ -8,7 +8,7 @@ struct AlignedTimerTests {
         "the timer fires at aligned times and never twice in quick succession",
         arguments: [(30, 230), (31, 230), (129, 230), (130, 430), (231, 430), (1_425, 1_630)]
     )
-    func runsAtMultiplesAndNeverInQuickPromotion(now: Int64, expected: Int64) {
+    func runsAtMultiplesAndNeverTwiceInARow(now: Int64, expected: Int64) {
         func time(_ milliseconds: Int64) -> NIODeadline { .distantPast + .milliseconds(milliseconds) }
         #expect(AlignedTimer.deadline(after: time(now), every: .milliseconds(200), since: time(30)) == time(expected))
     }

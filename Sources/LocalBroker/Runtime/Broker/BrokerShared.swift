@@ -175,7 +175,8 @@ final class BrokerShared: Sendable {
         return self.stamps.withLock { $0.now(physicalMilliseconds: now) }
     }
 
-    /// Records the timestamp of a peer's retained message, so that this node's later timestamps exceed it.
+    /// Records the timestamp of a peer's retained message, so that this node's later timestamps exceed it, unless it is
+    /// too far ahead of the wall clock.
     func observe(_ stamp: HybridTimestamp) {
         let now = self.wallClock()
         _ = self.stamps.withLock { $0.observe(stamp.skippingWills, physicalMilliseconds: now) }
