@@ -96,7 +96,7 @@ def test_messages_in_flight_are_deleted_only_while_the_client_is_offline(cluster
 
 
 @pytest.mark.full
-def test_test_a_purge_during_delivery_removes_only_the_selected_messages(cluster, tmp_path):
+def test_a_purge_during_delivery_removes_only_the_selected_messages(cluster, tmp_path):
     node = cluster.node(flags=["--data", str(tmp_path / "data")], ports={"gossip": "off", "link": "off"})
     go_offline(node, "historian", "plant/#")
     even = send_alternating(node, scaled(3000, 10_000))

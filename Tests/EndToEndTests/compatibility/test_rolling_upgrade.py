@@ -20,7 +20,7 @@ pytestmark = pytest.mark.alone
 
 
 @pytest.mark.parametrize("count", [2, full_only(3)])
-def test_test_nothing_is_lost_and_all_nodes_have_replicas_afterwards(cluster, tmp_path, monkeypatch, seed, count):
+def test_nothing_is_lost_and_all_nodes_have_replicas_afterwards(cluster, tmp_path, monkeypatch, seed, count):
     nodes = []
     with monkeypatch.context() as patch:
         patch.setattr(dunlin, "BINARY", OLD_BINARY)

@@ -68,7 +68,7 @@ def test_a_client_of_a_killed_node_finds_its_session_at_any_other(nodes):
 
 
 @pytest.mark.matrix(every=2)
-def test_test_messages_published_while_a_node_dies_reach_its_sessions_once_and_in_order(nodes):
+def test_messages_published_while_a_node_dies_reach_its_sessions_once_and_in_order(nodes):
     first, *others = nodes
     topic = unique("flow")
     with Client(first, "away", clean=False, expiry=3600) as subscriber:

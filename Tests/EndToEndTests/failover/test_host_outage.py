@@ -113,7 +113,7 @@ def test_restoring_an_older_backup_loses_nothing_that_the_replica_has(cluster, n
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [3 + REPLACEMENTS], indirect=True)
-def test_test_replaced_hosts_leave_no_promoted_replicas_descriptors_or_replica_folders(cluster, network, tmp_path):
+def test_replaced_hosts_leave_no_promoted_replicas_descriptors_or_replica_folders(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path, ["--shards", "1"])
     current, *permanent = nodes = hosts.start(3)
     clients = [f"meter{number}" for number in range(5)]

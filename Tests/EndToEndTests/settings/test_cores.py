@@ -46,9 +46,7 @@ def test_a_node_on_one_core_of_many_has_threads_for_one(cluster, passwords):
     ],
     ids=["second generation", "first generation"],
 )
-def test_test_a_node_whose_cgroup_has_a_quota_of_one_core_has_threads_for_one(
-    cluster, passwords, tmp_path, group, limits
-):
+def test_a_node_whose_cgroup_has_a_quota_of_one_core_has_threads_for_one(cluster, passwords, tmp_path, group, limits):
     require(namespaces_possible(), "mounts need root")
     (tmp_path / "groups.own").write_text(f"{group}\n")
     for name, text in limits.items():

@@ -53,7 +53,7 @@ def test_each_listener_has_its_own_certificate(start, tmp_path):
         )
 
 
-def test_test_a_mount_point_applies_to_aliases_share_groups_and_unsubscribing(start):
+def test_a_mount_point_applies_to_aliases_share_groups_and_unsubscribing(start):
     node = start("listeners: [{port: 0}, {port: 0, mount-point: hall/}]")
     with Raw((HOST, port(node, "mqtt"))) as outer, Raw((HOST, port(node, "mqtt2"))) as inner:
         outer.connect("outer")

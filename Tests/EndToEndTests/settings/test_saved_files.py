@@ -172,7 +172,7 @@ def test_an_unreadable_file_is_reported_with_its_path_line_and_cause(tmp_path, f
     assert culprit in done.stderr
 
 
-def test_test_a_password_file_without_users_is_reported(tmp_path):
+def test_a_password_file_without_users_is_reported(tmp_path):
     path = tmp_path / "passwords"
     path.write_text("# nobody yet\n")
     done = check("--password-file", path)

@@ -175,7 +175,7 @@ def test_a_promotion_fits_on_a_disk_that_is_two_thirds_full(cluster, tmp_path):
         disk.unmount()
 
 
-def test_test_a_client_can_fetch_its_queue_above_the_memory_high_water_mark(cluster, tmp_path):
+def test_a_client_can_fetch_its_queue_above_the_memory_high_water_mark(cluster, tmp_path):
     flags = ["--data", str(tmp_path / "data")]
     node = cluster.node(flags=flags, ports={"gossip": "off", "link": "off"})
     queues = Queues.create(node, 1)
