@@ -20,7 +20,7 @@ struct BridgeExchangeTests {
         UnfinishedExchanges(of: state, window: window, nowMilliseconds: 10_000)
     }
 
-    @Test("only one send window of a bridge's QoS 2 messages without PUBREC counts as possibly sent")
+    @Test("of a bridge's QoS 2 messages that await PUBREC, at most one send window counts as possibly sent")
     func window() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -43,7 +43,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 20).packetIDs == [1, 2])
     }
 
-    @Test("a bridge's possibly sent identifiers include those in storage, across a wraparound and a gap")
+    @Test("the identifiers that a bridge may have sent include stored ones, even if they wrap around or have a gap")
     func tail() {
         var state = SessionState()
         state.queue.lastPacketID = 65_533
@@ -54,7 +54,7 @@ struct BridgeExchangeTests {
     }
 
     @Test(
-        "after a failover, a bridge's possibly sent identifiers are found even if its whole queue is in storage",
+        "after a failover, the identifiers that a bridge may have sent are found in a queue that is only in storage",
         arguments: [false, true]
     )
     func unreadQueue(isPaged: Bool) {
@@ -75,7 +75,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 20).packetIDs.starts(with: [1, 2, 3]))
     }
 
-    @Test("a PUBACK reaches a message in flight even if an earlier, finished message had the same identifier")
+    @Test("a PUBACK is matched to the message in flight, not to a finished message with the same identifier")
     func reusedIdentifier() {
         var state = SessionState()
         self.append(2, qos: .atLeastOnce, to: &state)

@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Bridge sessions")
 struct BridgeSessionTests {
-    /// Returns a configuration with tiny limits for clients, in which most of a stored queue is in the tail.
+    /// Returns a configuration whose client limits are so small that most of a queue is kept only in storage.
     private func configuration(
         _ policy: BridgeSessionPolicy? = BridgeSessionPolicy(queueBytes: 1 << 20),
         storage: MemoryStorage? = nil

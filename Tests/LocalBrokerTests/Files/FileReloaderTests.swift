@@ -29,7 +29,7 @@ struct FileReloaderTests {
         let texts = Mutex<[String]>([])
     }
 
-    @Test("a file is read again when it has changed, and only then")
+    @Test("the file reloader reads a file again only when the file has changed")
     func changed() throws {
         try self.run { reloader, path, read in
             reloader.check(always: false)

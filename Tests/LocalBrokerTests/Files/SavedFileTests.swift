@@ -106,7 +106,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a secret that is long enough only because of its encoding is reported")
+    @Test("a JWT secret that reaches the minimum length only because of its file's encoding is reported")
     func shortSecret() async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
@@ -120,7 +120,7 @@ struct SavedFileTests {
     }
 
     @Test(
-        "a key set may be a list or a single key, and may have comments and trailing commas",
+        "a JWT key set may be a list or a single key, and may have comments and trailing commas",
         arguments: ["KEY", "[KEY]", "{\"keys\": [KEY]}", "// ours\n{\"keys\": [KEY,],}", "/* ours */ [KEY]"]
     )
     func keySet(form: String) async throws {

@@ -105,7 +105,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a new retained message supersedes a stored entry from a clock that was ahead")
+    @Test("a new retained message supersedes a stored entry whose timestamp is in the future")
     func clockAhead() async throws {
         let storage = MemoryStorage()
         let ahead = HybridTimestamp(milliseconds: BrokerShared.wallClock() + 1_000_000).rawValue
@@ -190,7 +190,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a storage that fails keeps a broker from starting")
+    @Test("a broker does not start if its storage fails")
     func failing() async throws {
         let storage = FaultyStorage()
         storage.error = .failed(reason: "test")
@@ -219,7 +219,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a boot epoch that could not be stored differs from the next one, regardless of the wall clock")
+    @Test("boot epochs increase between starts even if they cannot be stored and the wall clock is wrong")
     func unstoredEpoch() {
         let first = ClockReading(boot: "b", uptime: .uptimeNanoseconds(0) + .seconds(10), wallMilliseconds: 5)
         let second = ClockReading(boot: "b", uptime: .uptimeNanoseconds(0) + .seconds(20), wallMilliseconds: 5)

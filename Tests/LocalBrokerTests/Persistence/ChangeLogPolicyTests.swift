@@ -12,7 +12,7 @@ struct ChangeLogPolicyTests {
         return policy
     }
 
-    @Test("the change log takes no durable write after an unsynced commit, and no write at all after a failure")
+    @Test("the change log refuses durable writes after an unsynced commit, and refuses all writes after a failure")
     func appending() {
         #expect(self.policy(isSynced: false).mayAppend(isDurable: false))
         #expect(!self.policy(isSynced: false).mayAppend(isDurable: true))
@@ -43,7 +43,7 @@ struct ChangeLogPolicyTests {
         #expect(!policy.fits(bytes: 1, keys: 8193))
     }
 
-    @Test("large writes bypass the change log, and so do medium ones for a while after it filled with live data")
+    @Test("large writes bypass the change log, as do medium writes for a while after the log fills with live data")
     func bypass() {
         let medium: [StorageChange] = [.put(.retained("t", String(repeating: "x", count: 70_000), stamp: 1))]
         var policy = self.policy()

@@ -267,7 +267,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("salvaging a corrupt database includes its log")
+    @Test("salvaging a corrupt database also recovers the writes in its change log")
     func salvage() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")

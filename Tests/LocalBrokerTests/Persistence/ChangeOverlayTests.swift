@@ -14,7 +14,7 @@ struct ChangeOverlayTests {
     }
 
     @Test(
-        "an overlay of unapplied changes gives the same rows, read or applied, as applying each change directly",
+        "reading through a change overlay, or applying it, gives the same rows as applying each change directly",
         arguments: UInt64(1)...4
     )
     func model(seed: UInt64) {
@@ -62,7 +62,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("a put and its deletion cancel each other only if the database cannot already have the key")
+    @Test("in a change overlay, a put and a later deletion cancel out only if the database cannot already have the key")
     func cancelling() {
         var overlay = ChangeOverlay()
         overlay.bounds = ChangeOverlay.Bounds(messages: 5, deliveries: 5)

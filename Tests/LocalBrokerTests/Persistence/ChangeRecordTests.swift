@@ -72,7 +72,7 @@ struct ChangeRecordTests {
             var files: [[UInt8]] = [Array(log[..<offset])]
             for old in [zeros, stale] {
                 files.append(Array(log[..<offset]) + Array(old[offset...]))
-                // The generation in a header is needed only to find it after a gap.
+                // Skip tears in the header's first bytes, because a record after a gap is found by its generation.
                 if offset > 12 { files.append(Array(old[..<offset]) + Array(log[offset...])) }
             }
             for file in files {
@@ -107,7 +107,7 @@ struct ChangeRecordTests {
     }
 
     @Test(
-        "a change log that is ahead of its database shows corruption only if its commit was synced",
+        "a change log that is newer than its database indicates corruption only if the missing commit was synced",
         arguments: [false, true]
     )
     func ahead(isSynced: Bool) {

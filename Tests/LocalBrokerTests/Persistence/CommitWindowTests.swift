@@ -151,7 +151,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "publishers that wait for each acknowledgement keep 90% of their throughput",
+        "with a commit window, publishers that wait for each acknowledgement keep 90% of their throughput",
         arguments: [(1, 200, 1), (4, 200, 1), (1, 2000, 1), (10, 2000, 1), (1, 200, 20), (1, 9000, 1), (1, 30_000, 1)]
     )
     func waiting(count: Int, pause: Int, window: Int) {
@@ -171,7 +171,7 @@ struct CommitWindowTests {
         #expect(LoadModel(publishers: publishers, duration: 4_000_000).throughput() > 0.5)
     }
 
-    @Test("a publisher that waits for each acknowledgement is still recognized when steady publishers start")
+    @Test("a publisher that waits for each acknowledgement keeps 85% of its throughput when steady publishers start")
     func streamsStartLater() {
         let streams = (0..<30).map { LoadModel.Publisher(.periodic(30_000), start: 1_000_000 + $0 * 1000) }
         let model = LoadModel(publishers: streams + [LoadModel.Publisher(.waiting(100...200))], duration: 4_000_000)
@@ -196,7 +196,7 @@ struct CommitWindowTests {
         #expect(outcome.commits < 32 * rate / 15)
     }
 
-    @Test("a publisher that waits for each acknowledgement is reported to peers once, and only if it is local")
+    @Test("a node tells its peers once about a local publisher that waits for acknowledgements, but not a remote one")
     func announcements() {
         let reports = WaitingPublishers()
         var announced = NIODeadline.distantPast

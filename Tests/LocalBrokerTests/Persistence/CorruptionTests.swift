@@ -77,7 +77,8 @@ struct CorruptionTests {
     @Test(
         "if database pages are zeroed, only the rows in those pages are lost",
         arguments: [StorageTable.messages, .retained, .settings, .subscriptions].flatMap { table in
-            // Text keys are too sparse for a search between the first or last page and another corrupt one.
+            // Settings are tested with only one corrupt page at an end of the table. Their text keys are too sparse for
+            // the salvage to find the rows between that page and a second corrupt page.
             let ends = table == .settings ? [[1], [2_000]] : [[1, 1_000], [1_000, 2_000]]
             return ([[200, 900, 1_800], [540, 640]] + ends).map { ($0, table) }
         }

@@ -11,7 +11,7 @@ import Glibc
 import Darwin
 #endif
 
-/// Tests that data is reported as missing when a database has been separated from its log.
+/// Tests that data is reported as missing when a database has been separated from its write-ahead log or change log.
 @Suite("A database without its log")
 struct DatabaseLogTests {
     private static let files = ["", "-wal", "-shm"].map { SQLiteStorage.fileName + $0 }
@@ -78,7 +78,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a clean shutdown leaves a complete database without a log")
+    @Test("a clean shutdown leaves a complete database without a write-ahead log")
     func stopped() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -122,7 +122,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a copy that SQLite makes of a running node is reported to lack the change log")
+    @Test("a copy of a running node's database made with SQLite's backup API is reported as lacking its change log")
     func sqliteCopy() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)

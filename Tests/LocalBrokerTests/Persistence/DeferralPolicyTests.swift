@@ -28,7 +28,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
     }
 
-    @Test("the time allowed for an acknowledgement depends only on subscribers whose writes are deferred")
+    @Test("the time that a deferred write waits for an acknowledgement ignores subscribers too slow for deferral")
     func allowance() {
         var policy = DeferralPolicy()
         policy.note(roundTrip: .milliseconds(5))

@@ -26,7 +26,7 @@ struct DiskSpaceTests {
         #expect(self.space(free: 0, reusable: 10, wal: 30).writable == 0)
     }
 
-    @Test("replicas are discarded before messages are refused, and an empty database returns its space")
+    @Test("on low disk space, replicas are discarded before messages are refused, and a mostly empty database shrinks")
     func replicas() {
         #expect(self.space(free: 7).isTooLowForReplicas)
         #expect(self.space(free: 7).writable > 0)
@@ -48,7 +48,10 @@ struct DiskSpaceTests {
         #expect(budget.credit == Self.mebibyte)
     }
 
-    @Test("storage is full until the refused message fits or the refusal expires", arguments: [false, true])
+    @Test(
+        "after refusing a message for lack of space, storage counts as full until the message fits or time runs out",
+        arguments: [false, true]
+    )
     func refusal(expires: Bool) {
         let now = ContinuousClock.now
         var budget = SpaceBudget()

@@ -78,7 +78,7 @@ struct PendingChangesTests {
         #expect(pending.take().contains(.delete(.message(7))))
     }
 
-    @Test("an ended session's stored queue is deleted in pages, and then its remaining rows")
+    @Test("when a session ends, its stored queue is deleted page by page before its remaining rows are deleted")
     func endedSession() {
         var pending = PendingChanges()
         for message in 1...3 { pending.add(self.enqueue(1, UInt64(message))) }
@@ -215,7 +215,7 @@ struct PendingChangesTests {
         #expect(pending.isEmpty)
     }
 
-    @Test("a message that is queued again during its failed deletion is deleted after that delivery")
+    @Test("a message that is queued again while its deletion from storage fails is deleted after the new delivery")
     func failedDeletion() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7])

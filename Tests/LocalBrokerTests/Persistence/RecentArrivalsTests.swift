@@ -54,7 +54,7 @@ struct RecentArrivalsTests {
     }
 
     @Test(
-        "migrated sessions keep sharing stored messages after a message that only one of them has",
+        "migrated sessions share their common stored messages even if each queue also has a message of its own",
         arguments: [40, 100] as [UInt64]
     )
     func interleaved(sessions: UInt64) {

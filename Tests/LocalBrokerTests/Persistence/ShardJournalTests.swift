@@ -62,7 +62,7 @@ struct ShardJournalTests {
 
     /// Runs a broker with the subscribers "fast" and "slow". Returns the progress after each write, including the last.
     ///
-    /// - Parameter expected: must be stored before the broker is stopped.
+    /// - Parameter expected: the progress that must be stored before the broker is stopped.
     private func run(
         until expected: Progress? = nil,
         _ body: @escaping @Sendable (Driver) throws -> Void
@@ -124,7 +124,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 0, position: 2))
     }
 
-    @Test("a link position is stored even if no other write follows")
+    @Test("a peer's stream position is stored even if no other write follows")
     func idlePosition() async throws {
         _ = try await self.run(until: Progress(deliveries: 0, position: 1)) { driver in
             driver.receive(for: "fast")
@@ -151,7 +151,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 3, position: 3))
     }
 
-    @Test("a peer's QoS 2 message is stored with its stream position, which no earlier position overwrites")
+    @Test("a peer's QoS 2 message is stored with its stream position, and an earlier position is never written later")
     func exactlyOnce() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")

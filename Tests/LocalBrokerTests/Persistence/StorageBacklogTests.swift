@@ -20,7 +20,7 @@ struct StorageBacklogTests {
         return backlog.admit([submission], available: &available)[0]
     }
 
-    @Test("in the storage backlog, deletions overtake waiting messages, but peer positions do not")
+    @Test("on a full disk, deletions are written ahead of waiting messages, but peers' stream positions are not")
     func overtaking() {
         var backlog = StorageBacklog()
         let position = PeerPosition(name: "a", epoch: 1, stream: 1, sequence: 1)

@@ -59,7 +59,7 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("a write that is not replicated waits for earlier replicated ones, but reads do not")
+    @Test("a write that needs no replication is acknowledged after earlier replicated writes, but reads do not wait")
     func order() async throws {
         let replication = TestReplication()
         try await self.run(replication) { bench async throws in
@@ -194,7 +194,7 @@ struct StorageReplicationTests {
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.broker.lastStoredBatch == last)
         }
-        // The second broker ran without replicas, so it skipped a number to show that the first one's replicas are
+        // The second broker ran without replicas, so it skipped a batch number to mark the first broker's replicas as
         // stale.
         let later = TestReplication()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -215,7 +215,7 @@ struct StorageReplicationTests {
         try await bench.storage.write(receipts, isDurable: true)
         bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
         let task = Task { await bench.work() }
-        // The first page has the number of the last batch.
+        // The first page carries the number of the last replication batch.
         for count in 1...5 {
             #expect(try await eventually { replication.pageCount == count })
             #expect(replication.isFilled == (count == 5))

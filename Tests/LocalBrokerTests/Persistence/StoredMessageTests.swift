@@ -178,7 +178,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("after a restart, a shared message goes to another member when its session ends")
+    @Test("after a restart, a share group's message goes to another member when the first member's session ends")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -74,7 +74,7 @@ struct StoredReceiptTests {
     }
 
     @Test(
-        "a resent message is not forwarded again if peers confirmed it while its client was offline",
+        "a resent QoS 2 message is not forwarded again if peers confirmed it while its publisher was offline",
         arguments: [false, true]
     )
     func clientOffline(isLate: Bool) async throws {

@@ -36,7 +36,10 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(3, group), from: 2)) == [1, 2, 3])
     }
 
-    @Test("a session's changes at its new shard follow those at its old one", arguments: [0, 1])
+    @Test(
+        "when a session changes shards, storage gets the old shard's changes before the new shard's changes",
+        arguments: [0, 1]
+    )
     func shardTransfer(source: Int) {
         var queue = SubmissionQueue(shards: 2)
         let group = StorageGroup(number: 1, parts: 2, source: source)
@@ -101,7 +104,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(5), from: 0)) == [5])
     }
 
-    @Test("groups that shards submit in opposite orders do not deadlock")
+    @Test("groups of storage submissions do not deadlock if shards submit them in opposite orders")
     func overlappingGroups() {
         var queue = SubmissionQueue(shards: 2)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)

@@ -25,7 +25,7 @@ struct ReplayTicketsTests {
         #expect(starts == [nil, 4_900, nil])
     }
 
-    @Test("clients with new IDs get one replay per interrupted connection, and the original client still gets its own")
+    @Test("each interrupted connection allows one failover replay under a new client ID, and one under the original ID")
     mutating func aliases() {
         for identity: UInt64 in [1, 2] { self.tickets.add(self.subscriber(identity, aliases: [70])) }
         let late = self.take(3, aliases: [70], earliest: 6_000)

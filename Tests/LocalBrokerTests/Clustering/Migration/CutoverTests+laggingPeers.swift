@@ -118,8 +118,8 @@ extension CutoverTests {
         }
     }
 
-    /// Completes migration 7 of a session to this broker, and connects its client. The source may still receive
-    /// messages for it from the lagging peer `c`.
+    /// Completes the migration of a session to this broker, with migration number 7, and connects the session's client.
+    /// The source may still receive messages for the session from the lagging peer `c`.
     private func arrived(
         at broker: TestBroker,
         _ claims: Claims
@@ -142,7 +142,7 @@ extension CutoverTests {
         return (client, laggingPeer)
     }
 
-    @Test("a migrated session accepts a lagging peer's messages only after the source has forwarded their backlog")
+    @Test("a migrated session accepts messages from a lagging peer only after the source forwards that peer's backlog")
     func leavesOut() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()

@@ -18,7 +18,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "a residual queue loses a merge against an adopted session, even after encoding and decoding",
+        "in a merge, a residual queue yields to a provisional session, even after being encoded and decoded",
         arguments: [false, true]
     )
     func residualQueueYields(isPostponed: Bool) {

@@ -126,7 +126,8 @@ struct CutoverTests {
                 let image = try await outgoing.capture()
                 #expect(self.payloads(image) == (0..<200).map(String.init))
             } else {
-                // Messages that are still in storage must come before those added now.
+                // Messages that are still in storage must come before the messages that the aborted migration puts
+                // back.
                 try await outgoing.run { outgoing in
                     outgoing.capture { _ in Issue.record("captured after it was taken back") }
                     outgoing.takeBack()
@@ -156,7 +157,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("fencing finds no session to migrate for an unknown client or a clean session")
+    @Test("a request to migrate the session of an unknown client or a clean session finds nothing to migrate")
     func nothing() async throws {
         try await TestBroker.run { broker in
             #expect(try await self.fence("nobody", at: broker) == nil)
@@ -167,7 +168,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("on any shard, an arriving session delivers its queue and then each node's messages after its marker")
+    @Test("a migrated session delivers its queue, then the messages that follow each node's marker, on any shard")
     func arrives() async throws {
         for round in 0..<3 {
             try await TestBroker.run { broker in

@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// An input is read as each part of a session image: subscriptions, state and messages.
+/// The fuzz target decodes each input as every part of a session image: subscriptions, state and messages.
 @Suite("Fuzz target for session images")
 struct SessionFuzzTarget: FuzzTarget {
     static let regressions: [String] = [

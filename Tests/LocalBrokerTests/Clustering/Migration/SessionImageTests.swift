@@ -230,7 +230,7 @@ struct SessionImageTests {
         }
     }
 
-    @Test("merging two sessions keeps the local subscription options and omits messages already received")
+    @Test("merging two sessions keeps the local subscription options and omits messages that the client has received")
     func merges() {
         var here = SessionState()
         here.subscriptions[FilterKey(Array("a/+".utf8))] = HeldSubscription(

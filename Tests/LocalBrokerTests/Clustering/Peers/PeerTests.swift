@@ -89,7 +89,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a congested link applies backpressure only to QoS 1 publishers whose messages need it")
+    @Test("a congested cluster link applies backpressure only to publishers of QoS 1 messages that must cross it")
     func congestion() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -89,7 +89,7 @@ struct RoutedBatchTests {
         #expect(try await self.deliveries(seed: UInt64(seed), isRouted: true) == direct)
     }
 
-    @Test("a precomputed match is used until a session's subscriptions change")
+    @Test("the receivers computed in advance for a peer's message are used unless a session's subscriptions changed")
     func stale() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -171,7 +171,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("messages that a dead peer did not take go to other members, or are dropped if there are none")
+    @Test("share group messages that a dead peer did not accept go to other members, or are dropped if there are none")
     func dead() async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("b")
@@ -193,7 +193,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("share group members on an unlinked peer are chosen only if there are no others")
+    @Test("share group members on a peer without a cluster link are chosen only if the group has no other members")
     func unlinked() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]

@@ -11,7 +11,7 @@ struct StalledPeerTests {
         try await peer.broker.linkLoop.submit { peer.outlet.value.waits.count }.get()
     }
 
-    @Test("an acknowledgement skips a stalled peer without a persistent subscriber once another peer has the message")
+    @Test("PUBACK does not wait for a stalled peer without persistent subscribers once another peer has the message")
     func stalled() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let healthy = try await broker.attachPeer("b", confirms: false)
@@ -34,7 +34,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "a retained message is acknowledged once a peer has written it, unless a persistent subscriber there needs it"
+        "PUBACK for a retained message needs only a peer's write, unless that peer has a persistent subscriber"
     )
     func written() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in

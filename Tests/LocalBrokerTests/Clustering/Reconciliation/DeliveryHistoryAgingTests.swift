@@ -35,7 +35,7 @@ struct DeliveryHistoryAgingTests {
         }
     }
 
-    @Test("a cluster fault restarts the expiry of a delivery history, and queued messages postpone it")
+    @Test("a cluster fault restarts a delivery history's expiry period, and queued messages postpone the expiry")
     func postponed() {
         var aging = DeliveryHistoryAging()
         let history = self.deliveries(0..<100)

@@ -64,7 +64,7 @@ struct QueueMergeTests {
         #expect(own.owedReleases.all == [2])
     }
 
-    @Test("a merge skips only messages that came from an outdated replica, despite wrapped identifiers and gaps")
+    @Test("a queue merge skips only the messages from an outdated replica, even if identifiers wrap or have gaps")
     func inherited() {
         let home = SessionHome(node: 7, number: 3)
         var other = SessionState()

@@ -40,7 +40,7 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
-    @Test("a subscription added by a session merge does not count as having received messages from before it began")
+    @Test("a subscription that a session merge adds is not assumed to have received messages older than itself")
     func subscriptionStarts() {
         let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
         let added = FilterKey(Array("b".utf8))
@@ -121,7 +121,7 @@ struct SessionMergeTests {
         #expect(added.isEmpty == isReplica)
     }
 
-    @Test("a session merge releases the other session's QoS 2 identifiers unless the same message is in flight here")
+    @Test("a merge owes PUBREL for the other session's sent QoS 2 messages, unless they are also in flight locally")
     func releases() {
         var own: SessionState = self.state([1], qos: .exactlyOnce)
         var other: SessionState = self.state([1, 2, 3], qos: .exactlyOnce)
@@ -159,7 +159,7 @@ struct SessionMergeTests {
         #expect(own.owedReleases.all == (isCarried ? [1] : [1, 2, 3]))
     }
 
-    @Test("a message that both copies have queued takes the identifier with which one of them has sent it")
+    @Test("a message queued in both copies of a merged session keeps the packet identifier with which it was sent")
     func sentByOtherReplica() {
         var own = self.subscriber(after: 5_001)
         own.queue.appendWaiting(of: self.state([1, 2], qos: .exactlyOnce).queue)
@@ -288,7 +288,7 @@ struct SessionMergeTests {
         #expect(decoded.provisional?.expiryPostponedSeconds == 9)
     }
 
-    @Test("a provisional session's stored mark is replicated, and is valid only if complete and for its own client")
+    @Test("a session's provisional flag is stored as a replicated setting, valid only if complete and for that client")
     func mark() {
         let client = ClientID(text: "a")
         let mark = ProvisionalSession(original: self.home, willPostponedSeconds: 300, expiryPostponedSeconds: 9)
@@ -305,7 +305,7 @@ struct SessionMergeTests {
 
     // MARK: Original sessions
 
-    @Test("a provisional session's original that has ended is reported as ended even if its node is dead")
+    @Test("if a provisional session's original has ended and its node is dead, the original's status is 'ended'")
     func originals() {
         var here = OriginalSessions()
         var peer = OriginalSessions()

@@ -67,7 +67,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("events are created only while a reader holds a sequence for their kind")
+    @Test("the broker creates events of a kind only while a reader holds an event sequence for that kind")
     func unread() async throws {
         try await TestBroker.run { broker in
             let readers = broker.broker.shared.events

@@ -15,7 +15,7 @@ final class HookRecord: Sendable {
     func add(_ text: String) { self.texts.withLock { $0.append(text) } }
 }
 
-/// Blocks hooks until the test opens it.
+/// A gate at which hooks wait until the test opens it.
 final class HookGate: Sendable {
     private struct State {
         var isOpen = false

@@ -211,7 +211,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "a hook that never returns fails only that message and does not block other clients",
+        "if the publish hook never returns for a message, only that message fails and other clients continue",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func hangs(version: ProtocolVersion) async throws {
@@ -258,7 +258,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("when all running hook calls hang, the waiting ones time out too")
+    @Test("when all running hook calls hang, the calls that are waiting to start also time out")
     func allHang() async throws {
         let clock = DecisionClock()
         let gate = HookGate()

@@ -26,7 +26,7 @@ struct LocalInboxTests {
         return texts
     }
 
-    @Test("a shard's inbox merges consecutive batches of an in-process publisher unless it waits for their result")
+    @Test("a shard's inbox merges an in-process publisher's consecutive batches, except those whose result is awaited")
     func joining() async {
         let inbox = LocalInbox()
         for (text, publisher, waits) in [

@@ -56,7 +56,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("an in-process subscription is not counted or listed as a client, even if offline clients queue QoS 0")
+    @Test("an in-process subscription is not counted or listed as a client, even with QoS 0 queueing enabled")
     func uncounted() async throws {
         try await TestBroker.run(.test { $0.queuesAtMostOnce = true }) { broker in
             let before = try await broker.broker.status()
@@ -202,7 +202,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("with slowPublishers, an in-process subscription's filling buffer applies backpressure while it is read")
+    @Test("with slowPublishers, publishers are slowed when the buffer of an active in-process subscription fills up")
     func slowPublishers() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = broker.broker.shards[0]

@@ -157,7 +157,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("at the session limit, a new client's session is not persistent, and MQTT 5 reports that")
+    @Test("at the session limit, a new session is not persistent, and CONNACK reports a session expiry of 0")
     func sessions() async throws {
         try await TestBroker.run(.test { $0.maximumSessions = 1 }) { broker in
             try await broker.connect("a", isPersistent: true).disconnect()

@@ -68,7 +68,7 @@ struct MemoryGovernorTests {
         #expect(requested == (0..<16).map { $0 == 4 || $0 == 14 })
     }
 
-    @Test("every four memory pressure levels halve a client's queue limit, down to a minimum size")
+    @Test("a client's queue limit halves with every four levels of memory pressure, down to a minimum size")
     func limits() {
         var limits = ShardLimits(.test())
         let floor = ShardLimits.floorBytes

@@ -84,7 +84,7 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 63.9, 64, 65, 66) == [true, true, true, false])
     }
 
-    @Test("connects that are spread out do not count as flapping")
+    @Test("a client whose connects are spread out over time does not count as flapping")
     func slow() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 5, 9, 10, 15, 19, 20) == Array(repeating: true, count: 7))

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Returning free memory")
 struct TrimScheduleTests {
-    @Test("free memory is released at doubling intervals after each growth, except in a large process")
+    @Test("after memory usage grows, free memory is released at doubling intervals, unless the process is large")
     func schedule() {
         var schedule = TrimSchedule()
         func trims(mebibytes: Int, during seconds: Range<Int64>) -> [Int64] {

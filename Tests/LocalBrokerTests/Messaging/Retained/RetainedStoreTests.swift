@@ -202,7 +202,7 @@ struct RetainedExpiryTests {
     }
 
     @Test(
-        "a peer's retained tombstone keeps its expiry, capped at the lifetime of a new local one"
+        "a retained tombstone from a peer keeps its expiry, but never outlives a newly created local tombstone"
     )
     func tombstonesOfPeers() {
         self.store.set(octets("short"), "", stamp: self.stamp(1), expiry: 5_100, origin: .peer, now: 5_000)

@@ -53,7 +53,7 @@ struct RoutingChangeTests {
     }
 
     @Test(
-        "the first and last persistent session at QoS 1 or 2 cause a route change, even among many sessions",
+        "a route change is reported when a filter gains its first or loses its last persistent session at QoS 1 or 2",
         arguments: [1, 100]
     )
     func persistent(others: UInt32) {

@@ -200,7 +200,7 @@ struct RoutingThreadTests {
     }
 
     @Test(
-        "a route is visible once its batch is published, and a removed one is unused once it is quiesced",
+        "readers see a new route once its batch is published, and never use a removed one once its batch is quiesced",
         .timeLimit(.minutes(10))
     )
     func callbacksAreTrue() async {

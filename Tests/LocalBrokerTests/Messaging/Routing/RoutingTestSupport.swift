@@ -56,7 +56,7 @@ extension RoutingReader {
     }
 }
 
-/// A naive implementation of section 4.7, for comparison.
+/// A naive implementation of topic matching (MQTT section 4.7), for comparison with the routing table.
 func naiveMatch(filter: String, topic: String) -> Bool {
     naiveMatch(filter: naiveLevels(filter), topic: naiveLevels(topic))
 }

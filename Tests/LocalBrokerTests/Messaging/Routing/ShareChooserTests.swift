@@ -60,7 +60,7 @@ struct ShareChooserTests {
     typealias Strategy = BrokerConfiguration.ShareStrategy
 
     @Test(
-        "every share strategy chooses from the best available members, and fails only if there are none",
+        "every share strategy prefers online members to offline ones, and fails only if no member is available",
         arguments: Strategy.allCases
     )
     func always(strategy: Strategy) {
@@ -138,7 +138,7 @@ struct ShareChooserTests {
     }
 
     @Test(
-        "with the hash share strategy, all nodes choose the same node for a key, in proportion to its members"
+        "with the hash share strategy, all nodes map a key to the same node, weighted by each node's member count"
     )
     func hash() {
         let members: [UInt32] = [2, 4, 10]

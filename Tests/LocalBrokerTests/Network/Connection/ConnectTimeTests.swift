@@ -8,7 +8,7 @@ import Testing
 
 @Suite("The connect timeout")
 struct ConnectTimeTests {
-    @Test("the test client notices the close even if the server closes the connection immediately")
+    @Test("the test client detects a closed connection even if the server closes it right after accepting it")
     func closedAtOnce() async throws {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { $0.close() }

@@ -16,7 +16,7 @@ struct ConnectionCoreTests {
         return core
     }
 
-    @Test("packets that only a server sends are refused in every phase", arguments: serverOnly)
+    @Test("packets that only a server may send are refused in every phase of a connection", arguments: serverOnly)
     func serverPackets(type: PacketType) {
         for phase in [ConnectionCore.Phase.awaitingConnect, .connecting, .connected, .closed] {
             #expect(self.core(phase).onPacket(type) == .refuse(.protocolError, requirement: "MQTT 2.1.2"))

@@ -6,9 +6,9 @@ import Testing
 /// Fuzzing clients send random packets in random order, intact, corrupt or truncated, to real shards and connections in
 /// virtual time. After each step, the broker's output and state must satisfy MQTT's rules and the broker's own.
 ///
-/// `DUNLIN_FUZZ_INPUTS` sets how many packets are sent, `DUNLIN_FUZZ_SEED` the seed of the first episode. With either of
-/// them set the seed of each episode goes to standard error before it begins, so that one that crashes can be replayed:
-/// `DUNLIN_FUZZ_SEED=n DUNLIN_FUZZ_INPUTS=1`.
+/// `DUNLIN_FUZZ_INPUTS` sets the number of packets to send, and `DUNLIN_FUZZ_SEED` sets the seed of the first episode.
+/// If either is set, each episode's seed is written to standard error before the episode begins. To replay an episode
+/// that crashed, set `DUNLIN_FUZZ_SEED=n DUNLIN_FUZZ_INPUTS=1`.
 @Suite("Connections under a fuzzer")
 struct ConnectionFuzzTests {
     @Test("random packets in random order never make the broker violate a protocol rule or an invariant")

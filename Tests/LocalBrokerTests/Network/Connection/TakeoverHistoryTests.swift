@@ -9,7 +9,7 @@ struct TakeoverHistoryTests {
         history.record(.takenOver, of: ClientID(text: id), now: NIODeadline.uptimeNanoseconds(0) + .seconds(second))
     }
 
-    @Test("repeated takeovers are summarized at growing intervals, until a quiet period")
+    @Test("repeated takeovers are summarized at growing intervals, and reported singly again after a quiet period")
     func intervals() {
         var history = TakeoverHistory()
         var reports: [TakeoverHistory.Report] = []

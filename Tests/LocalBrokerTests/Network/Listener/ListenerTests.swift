@@ -72,7 +72,7 @@ struct ListenerTests {
         #expect(ListenFailure.reason(IOError(errnoCode: ENOBUFS, reason: "bind")) == String(cString: strerror(ENOBUFS)))
     }
 
-    @Test("a queue limit of Int.max bytes does not overflow")
+    @Test("a broker with a queue limit of Int.max bytes serves a client without an integer overflow")
     func hugeQueue() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = .max }) { broker in
             let client = try await broker.connect("a")

@@ -3,7 +3,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// An input is the beginning of a connection.
+/// The fuzz target parses each input as the first bytes of a connection.
 @Suite("Fuzz target for PROXY headers")
 struct ProxyFuzzTarget: FuzzTarget {
     @Test("the PROXY header fuzz target passes on its seeds and regression inputs")

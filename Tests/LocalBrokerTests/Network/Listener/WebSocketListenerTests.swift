@@ -106,7 +106,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("NIO's WebSocket client is accepted")
+    @Test("the WebSocket listener accepts a connection from NIO's WebSocket client")
     func otherClient() async throws {
         try await Self.run { broker in
             let upgraded = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -343,8 +343,8 @@ struct WebSocketListenerTests {
             let ping = TestWebSocket.frame(0x89, Array(repeating: 7, count: 125))
             let many = Array(repeating: ping, count: 2000).flatMap { $0 }
             for _ in 0..<40 { try await wire.send(many) }
-            // Ten megabytes of pongs are due, and the sockets hold at most a few. The broker skips the excess, but not
-            // the last one.
+            // The pings call for ten megabytes of pongs, but the sockets hold at most a few. The broker skips the
+            // excess pongs, but still responds to the last ping.
             try await wire.send(TestWebSocket.frame(0x89, Array("last".utf8)))
             try await wire.channel.setOption(.autoRead, value: true).get()
             #expect(try await eventually { wire.bytes.suffix(6) == [0x8A, 4] + Array("last".utf8) })

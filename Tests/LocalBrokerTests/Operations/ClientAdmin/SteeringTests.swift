@@ -150,7 +150,10 @@ struct SteeringTests {
         }
     }
 
-    @Test("a command for a client that is still connecting waits until it is connected", arguments: [false, true])
+    @Test(
+        "an API command for a client that is still connecting waits until the client is connected",
+        arguments: [false, true]
+    )
     func connecting(isDeletion: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")

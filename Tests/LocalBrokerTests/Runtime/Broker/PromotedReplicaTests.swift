@@ -19,7 +19,7 @@ struct PromotedReplicaTests {
         )
     }
 
-    @Test("a promoted session has an older epoch than one created elsewhere, despite clock inaccuracy")
+    @Test("a promoted replica's session has an older epoch than a session created elsewhere, despite clock inaccuracy")
     func epochs() async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(

@@ -44,7 +44,7 @@ struct TimerWheelTests {
         #expect(wakes.count <= 11)
     }
 
-    @Test("a timer that is due in a day wakes fewer than 32 times, the last time at its deadline")
+    @Test("a timer that is due in a day is checked fewer than 32 times, and the last check is at its deadline")
     func reach() {
         var reach = TimerReach()
         let due = self.start + .hours(24)

@@ -23,7 +23,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "the ACL covers a filter fully, partly or not at all, and never covers a shared subscription partly",
+        "the ACL allows a filter fully, partly or not at all, but a shared subscription only fully or not at all",
         arguments: [
             ("plant/a/+", TopicRules.Coverage.full), ("#", .part), ("+/a", .part), ("plant/#", .part),
             ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .full),
@@ -134,7 +134,7 @@ struct ACLFileTests {
         #expect(!self.publishes(rules, "x/a"))
     }
 
-    @Test("a deny pattern applies to every name if the client's own name cannot be substituted safely")
+    @Test("if a client ID cannot be substituted safely into an ACL deny pattern, %c matches any topic level")
     func denyingPattern() throws {
         let text = "pattern a/#\npattern deny a/%c/secret\n"
         let rules = try self.rules(text, client: "c1")
@@ -183,7 +183,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "read"))
     }
 
-    @Test("a client's own grant replaces the file's allow rules but not its deny rules")
+    @Test("permissions granted to a client at login replace the ACL file's allow rules, but not its deny rules")
     func grant() throws {
         let text = "topic a/#\npattern deny d/#\n"
         let grant = TopicGrant(publish: ["d/#", "p/%c/#"], subscribe: ["s/%u"])

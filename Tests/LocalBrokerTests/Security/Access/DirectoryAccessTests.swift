@@ -135,7 +135,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a user that one credential source knows is never checked against a later source")
+    @Test("a login is decided by the first credential source that knows the user, and later sources are not tried")
     func order() async throws {
         try await self.run { configuration, files in
             let hash = TestFiles.hash("file")
@@ -373,7 +373,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a node that receives the user directory treats only users that were not added again as deleted")
+    @Test("a node that receives the user directory does not treat a deleted and re-created user as deleted")
     func joining() async throws {
         try await self.run { broker in
             try await broker.change(.deleteUser(name: "alice"), .user("alice"), .deleteUser(name: "bob"))

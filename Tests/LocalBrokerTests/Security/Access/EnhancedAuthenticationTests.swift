@@ -153,8 +153,8 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    /// Refuses clients that do not use SCRAM and the user "banned", accepts the user "friend", and passes on the
-    /// others.
+    /// An authenticator that refuses the user "banned" and any client that does not use SCRAM. It accepts the user
+    /// "friend", and leaves all other users to the SCRAM exchange.
     private struct Gatekeeper: Authenticator {
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
             guard request.authenticationMethod == EnhancedAuthenticationTests.method else { return .refuse(.banned) }
@@ -166,7 +166,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("the application's authenticator runs before the exchange and may accept or refuse without it")
+    @Test("the application's authenticator runs first, and can accept or refuse a client without a SCRAM exchange")
     func authenticator() async throws {
         try await self.run(\.access.authenticator, Gatekeeper()) { broker, _ in
             try await self.connected(broker, self.alice).disconnect()
@@ -187,7 +187,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    /// A client opens a connection, sends CONNECT late, and does not respond to the challenge.
+    /// Expects the connect timeout to close a client that sends CONNECT late and never responds to the challenge.
     private func expectTimeout(_ configuration: BrokerConfiguration) throws -> AccessControl {
         let broker = try VirtualBroker(configuration, shardCount: 1)
         let client = try broker.open("c")

@@ -22,7 +22,7 @@ struct PasswordHashPoolTests {
         #expect(await !hash.verify([]))
     }
 
-    @Test("the hash for unknown users has the default cost and matches no password")
+    @Test("the password hash that is checked for unknown users has the default cost and matches no password")
     func nobody() async throws {
         #expect(PasswordHash.nobody.effort == PasswordEffort(sha256Rounds: PasswordHash.defaultIterations))
         #expect(await !PasswordHash.nobody.verify([]))

@@ -137,14 +137,14 @@ struct PasswordTests {
         #expect("\(file)" == text)
     }
 
-    @Test("a user who is locked out can be given a password, and be deleted")
+    @Test("a user who is locked out by an unusable password hash can be given a new password or be deleted")
     func unlock() throws {
         let file = try PasswordFile("old:$6$abc$def\nbob:\(self.bob)\n")
         #expect(try "\(file.setting(user: "old", hash: self.alice))" == "old:\(self.alice)\nbob:\(self.bob)\n")
         #expect(file.removing(user: "old").map { "\($0)" } == "bob:\(self.bob)\n")
     }
 
-    @Test("a locked-out user gets the same SCRAM decoy as an unknown user")
+    @Test("a user with an unusable password hash gets the same decoy SCRAM verifier as an unknown user")
     func lockedOutVerifier() throws {
         let users = "alice:\(self.alice)\nbob:\(self.bob)\n"
         let (with, without) = (try PasswordFile("old:x\n" + users), try PasswordFile(users))
@@ -153,7 +153,7 @@ struct PasswordTests {
         #expect(verifier.storedKey == [UInt8](repeating: 0, count: 32))
     }
 
-    @Test("a user name with surrounding blanks also matches without them, unless that user exists too")
+    @Test("a password file entry with blanks around its name also matches the trimmed name, unless that has an entry")
     func indented() throws {
         let file = try PasswordFile("  alice :\(self.alice)\n\tbob:\(self.bob)\n # no user: this\n")
         #expect(file.hash(of: "alice") == self.alice)

@@ -3,7 +3,7 @@ import Testing
 @testable import LocalBroker
 
 struct RefusedPasswordsTests {
-    @Test("a cached refusal applies to one user, password, source and hash, and old entries are evicted")
+    @Test("a cached login refusal matches only the same user, password, source and hash, and old entries are evicted")
     func anEntryCoversOneUserPasswordSourceAndHash() {
         let refused = RefusedPasswords(capacity: 2)
         let cases: [(String, String, String?)] = [

@@ -10,7 +10,7 @@ import Testing
         )
     }
 
-    @Test("an invalid or conflicting change is refused and leaves the records unchanged")
+    @Test("an invalid or conflicting change to the user directory is refused and leaves its records unchanged")
     func aRefusedChangeHasNoEffect() throws {
         let cases: [(DirectoryChange, DirectoryRefusal.Kind)] = [
             (.addUser(name: "u", user: .init()), .conflict),
@@ -39,7 +39,7 @@ import Testing
         #expect(replica.records == before)
     }
 
-    @Test("an update changes only the given fields")
+    @Test("updating a user or role in the user directory changes only the given fields")
     func anUpdateChangesOnlyTheGivenFields() throws {
         var replica = try Self.sample()
         #expect(!replica.mayLogIn("u", clientID: "d"))
@@ -50,7 +50,7 @@ import Testing
         #expect(replica.readable(by: "u", ["a/u", "a/u/x", "a/v"]) == ["a/u"])
     }
 
-    @Test("every deletion raises the deletion stamp, even if the clock goes back")
+    @Test("each deletion of a directory user raises that user's deletion timestamp, even if the clock goes back")
     func everyDeletionRaisesTheStampEvenIfTheClockGoesBack() throws {
         var replica = try Self.sample()
         for expected: Int64 in [1_000_000, 1_000_001] {
@@ -76,7 +76,7 @@ import Testing
         #expect(DirectoryKey.ban(.client, "a/\n%").settingName == "directory/client-ban/a/%0A%25")
     }
 
-    @Test("descriptions of the directory and its changes omit password hashes")
+    @Test("descriptions of the user directory and its changes omit password hashes")
     func descriptionsOmitHashes() throws {
         let replica = try Self.sample()
         let hash = CoreReplica.hash(1)
@@ -87,7 +87,7 @@ import Testing
         #expect(!String(reflecting: values).contains("$"))
     }
 
-    @Test("size limits do not apply to revocations, merges or the history of a record")
+    @Test("the user directory's size limits do not apply to revocations, merges or the history of a record")
     func limitsExemptRevocationsMergesAndHistory() throws {
         var replica = try CoreReplica(seed: 2)
         replica.directory = Directory(limits: DirectoryLimits(recordsMax: 1, recordBytesMax: 20))
@@ -107,7 +107,7 @@ import Testing
         try replica.apply(.addUser(name: "w", user: .init()))
     }
 
-    @Test("an import skips existing and deleted names and refuses a role that is defined differently")
+    @Test("an import into the user directory skips existing and deleted names, and refuses a conflicting role")
     func anImportSkipsHeldNamesAndNeverGrantsADifferentRole() throws {
         var replica = try Self.sample()
         try replica.apply(.deleteUser(name: "u"))
@@ -190,7 +190,7 @@ import Testing
         #expect(bans.flatMap(\.items).map(\.value) == (10..<50).map { "\($0)" })
     }
 
-    @Test("the password effort follows the hashes of the current users")
+    @Test("the user directory's password hashing cost reflects the hashes of its current users")
     func thePasswordEffortFollowsTheCurrentHashes() throws {
         var replica = try Self.sample()
         try replica.apply(.addUser(name: "v", user: .init(passwordHash: CoreReplica.hash(1, iterations: 9000))))

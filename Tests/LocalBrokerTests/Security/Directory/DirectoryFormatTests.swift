@@ -17,7 +17,7 @@ import Testing
         return [user, role, ban].map { Array($0.joined()) }
     }
 
-    @Test("the encoding, buckets and digest of records match fixed values")
+    @Test("the encoding, buckets and digest of user directory records match fixed values")
     func theFormatBucketsAndDigestsAreStable() throws {
         let user = DirectoryUser(passwordHash: "h", roles: ["r"], clientID: "c", isDisabled: true)
         let users: [VersionSet.Version] = [
@@ -37,7 +37,7 @@ import Testing
         #expect(directory.digest == 0x4287_ed7b_05c4_9c0a)
     }
 
-    @Test("a corrupt record is either rejected or encodes back to the same bytes")
+    @Test("a corrupt user directory record is either rejected or encodes back to the same bytes")
     func aCorruptRecordIsRejectedOrCanonical() throws {
         for bytes in Self.golden {
             #expect(throws: DirectoryFormatError.self) { try DirectoryRecord(bytes: bytes + [0]) }
@@ -60,7 +60,7 @@ import Testing
         [], [0], [1], [3], [0x80, 0], [255, 255, 255, 255, 255, 255, 255, 255, 127],
     ]
 
-    @Test("a corrupt page causes an error or yields no more records than it held")
+    @Test("reading a corrupt page of user directory records fails or yields no more records than the page held")
     func aCorruptPageYieldsAnErrorOrRecords() throws {
         var directory = Directory()
         directory.merge(try Self.golden.map { try DirectoryRecord(bytes: $0) })
@@ -78,7 +78,10 @@ import Testing
         }
     }
 
-    @Test("records replicate with any page size, even if they change between pages", arguments: [1, 33, 700_000])
+    @Test(
+        "user directory records replicate with any page size, even if they change between pages",
+        arguments: [1, 33, 700_000]
+    )
     func recordsOfAnySizeReplicateWhileTheyChange(bytesMax: Int) throws {
         var source = try CoreReplica()
         for number in 0..<20 { try source.apply(.addUser(name: "\(number)", user: .init())) }

@@ -58,7 +58,7 @@ import Testing
         return states
     }
 
-    @Test("merging is commutative, associative and idempotent")
+    @Test("merging user directories is commutative, associative and idempotent")
     func mergingIsCommutativeAssociativeAndIdempotent() throws {
         for seed in Self.seeds {
             var random = SplitMix64(seed: seed)
@@ -70,7 +70,7 @@ import Testing
         }
     }
 
-    @Test("replicas converge in any merge order, and an earlier state never undoes a change")
+    @Test("replicas of the user directory converge in any merge order, and an earlier state never undoes a change")
     func replicasConvergeAndNoEarlierStateUndoesAChange() throws {
         for seed in Self.seeds {
             var random = SplitMix64(seed: seed)
@@ -91,7 +91,7 @@ import Testing
         }
     }
 
-    @Test("a revocation stays in effect after a merge with any concurrent changes")
+    @Test("a revocation in the user directory stays in effect after a merge with any concurrent changes")
     func aRevocationOutweighsEveryConcurrentHistory() throws {
         for seed in Self.seeds {
             var random = SplitMix64(seed: seed)
@@ -129,7 +129,7 @@ import Testing
         }
     }
 
-    @Test("an edit applies to every conflicting version, and the conflict ends when they agree")
+    @Test("editing a directory user changes all its conflicting versions, and the conflict ends when they agree")
     func anEditAppliesToEveryVersionUntilTheyAgree() throws {
         var replica = try Self.sample()
         try replica.concurrently(.setPassword(name: "u", hash: CoreReplica.hash(1)), .grant(name: "u", role: "s"))
@@ -143,7 +143,7 @@ import Testing
         #expect(replica.directory.conflicts(now: 0).isEmpty)
     }
 
-    @Test("removing a password takes precedence over a concurrent change of it")
+    @Test("removing a directory user's password takes precedence over a concurrent password change")
     func removingAPasswordOutweighsChangingIt() throws {
         var replica = try Self.sample()
         try replica.concurrently(
@@ -165,7 +165,7 @@ import Testing
         #expect(replica.readable(by: "u", ["b"]) == ["b"])
     }
 
-    @Test("cloned replicas that generate the same version identifier still converge")
+    @Test("cloned replicas of the user directory converge even if they generate the same version identifier")
     func clonesThatDrawTheSameIdentifierConverge() throws {
         var (one, other) = (try Self.sample(), try Self.sample())
         try one.apply(.deleteUser(name: "u"))

@@ -39,7 +39,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("the number of receivers served without queuing a fan-out drops when a client is stuck, then recovers")
+    @Test("the receiver count above which a fan-out is queued drops when a client stops reading, and later recovers")
     func atOnce() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)
@@ -99,7 +99,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a callback after the fan-outs runs as soon as they are complete, or at once if there are none")
+    @Test("an afterFanOuts callback runs when the queued fan-outs are complete, or at once if none are queued")
     func afterwards() async throws {
         try await Self.run { shard, publisher, _ in
             var done: [Int] = []

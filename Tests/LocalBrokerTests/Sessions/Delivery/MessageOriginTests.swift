@@ -64,7 +64,7 @@ struct MessageOriginTests {
         #expect(records != plain)
     }
 
-    @Test("a resent message is recognized by client, identifier and node, unless the identifier was freed since")
+    @Test("a resent QoS 2 message is recognized by client, packet identifier and node, unless the identifier was freed")
     func taken() throws {
         var taken = TakenMessages()
         taken.note(self.first(batch: 10))
@@ -145,7 +145,7 @@ struct MessageOriginTests {
 
     // MARK: With a broker
 
-    @Test("a subscriber on any shard that got a message from the failed node does not get it again from another")
+    @Test("a QoS 2 message from a failed node is not delivered again when it is resent through another node")
     func known() async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("a")
@@ -169,7 +169,10 @@ struct MessageOriginTests {
         }
     }
 
-    @Test("a redirected message from a peer is not delivered at QoS 0", arguments: [QoS.atMostOnce, .atLeastOnce])
+    @Test(
+        "a message that a peer redirects after a failover is delivered to a QoS 1 subscriber, but not at QoS 0",
+        arguments: [QoS.atMostOnce, .atLeastOnce]
+    )
     func redirected(qos: QoS) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("a")
@@ -203,7 +206,7 @@ struct MessageOriginTests {
     }
 
     @Test(
-        "a subscription made between the original and the resent message receives the resent one",
+        "a client that subscribes after a QoS 2 message is first published receives it when it is resent",
         arguments: [false, true]
     )
     func newSubscriber(isApplication: Bool) async throws {

@@ -132,7 +132,7 @@ struct RetainedCatchUpTests {
     }
 
     @Test(
-        "the deletion of a wrongly presumed retained will is sent only to subscribers that received the will",
+        "if a retained will was published by mistake, only the subscribers that received it are sent its deletion",
         arguments: [false, true]
     )
     func revokedWill(isDelivered: Bool) throws {
@@ -211,7 +211,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["offline"], afterSeconds: 3)
     }
 
-    @Test("a queued message does not restore a topic whose deletion may have been forgotten")
+    @Test("a recovered queued message does not restore a retained topic whose deletion may have been forgotten")
     func forgottenTopic() throws {
         let bench = try Bench()
         bench.recover("old", counter: 2)
@@ -229,7 +229,7 @@ struct RetainedCatchUpTests {
         try bench.expect([], afterSeconds: 20)
     }
 
-    @Test("the retained store adopts a queued message only once no member is unreachable")
+    @Test("the retained store adopts a message from a session's queue only once all cluster members are reachable")
     func unreachableMember() throws {
         let bench = try Bench()
         bench.shard.shared.reconciliation.hasUnreachableMembers.store(true, ordering: .relaxed)

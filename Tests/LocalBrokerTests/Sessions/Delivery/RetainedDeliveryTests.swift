@@ -132,7 +132,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a retained message over the limit is refused at MQTT 5 QoS 1 and 2, and otherwise delivered unretained")
+    @Test("a full retained store refuses MQTT 5 messages at QoS 1 and 2, and others are delivered but not retained")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")

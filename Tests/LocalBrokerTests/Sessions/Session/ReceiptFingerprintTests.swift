@@ -99,7 +99,7 @@ struct ReceiptFingerprintTests {
         #expect(settings.isEmpty)
     }
 
-    @Test("fingerprints in the format of 0.6.0 are converted, and malformed or unused settings are deleted")
+    @Test("QoS 2 fingerprints stored by 0.6.0 are converted, and malformed or unused ones are deleted")
     func earlierFormat() throws {
         var stored = StoredFingerprints()
         for name in ["receipt/1/5", "receipt/1/6", "receipt/2/5", "receipt/1/g9", "receipt/x", "name"] {

@@ -90,7 +90,7 @@ struct SessionQueueTests {
         #expect(queue.lastMessage == 30)
     }
 
-    @Test("each state change of a stored message is reported once")
+    @Test("a session queue reports each state change of a stored message once")
     func changes() {
         var queue = SessionQueue()
         for (number, qos) in [(UInt64(10), QoS.atLeastOnce), (20, .exactlyOnce), (30, .atLeastOnce)] {
@@ -138,7 +138,7 @@ struct SessionQueueTests {
         }
     }
 
-    @Test("out-of-order acknowledgements free the send window at once, and the memory after the oldest one")
+    @Test("out-of-order PUBACKs free the send window at once, but free memory only when the oldest message is done")
     func outOfOrder() {
         var queue = self.queue(["1", "2", "3"])
         _ = self.send(&queue)
@@ -268,7 +268,7 @@ struct SessionQueueTests {
         #expect(self.send(&queue).map(\.payload) == ["2"])
     }
 
-    @Test("sending stops after a bounded number of messages if the first one is never acknowledged")
+    @Test("a session queue stops sending after 1,024 messages while its oldest message is unacknowledged")
     func stuckHead() {
         var queue = self.queue((0..<5000).map { "\($0)" })
         _ = self.send(&queue, window: 10)

@@ -296,7 +296,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("a clean session does not wait for storage")
+    @Test("a client with a clean session gets its responses without waiting for storage")
     func withoutSession() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

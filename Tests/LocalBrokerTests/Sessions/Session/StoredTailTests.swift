@@ -138,7 +138,8 @@ struct StoredTailTests {
             let publisher = try await broker.connect("p")
             for number in 0..<100 { try await publisher.publish("t", "\(number)", .exactlyOnce) }
             for _ in 0..<60 { _ = try await client.nextMessage() }
-            // Send PUBREC only for the last one. It implies that all earlier messages were sent too.
+            // Send PUBREC only for the last message received. That PUBREC implies that all earlier messages were sent
+            // too.
             let last = try await client.nextMessage()
             try await client.send(.ack(Ack(.pubRec, packetID: last.packetID)))
             while try await client.next() != .ack(Ack(.pubRel, packetID: last.packetID)) {}
@@ -220,7 +221,7 @@ struct StoredTailTests {
     /// A client repeatedly connects, receives some messages, and disconnects or is taken over. Meanwhile, messages are
     /// published and the broker restarts.
     @Test(
-        "random reconnects and restarts lose and duplicate no message",
+        "random reconnects and restarts neither lose nor duplicate any message of a long stored queue",
         arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...6)
     )
     func anything(seed: UInt64) async throws {

@@ -52,7 +52,7 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 23)
     }
 
-    @Test("a connected client's node rejects a will that peers presume for it, and still publishes the real will")
+    @Test("a node rejects a will that peers publish for its still connected client, but publishes the real will later")
     func refutes() throws {
         let registry = WillRegistry()
         let open = self.connection(1, 10)
@@ -87,7 +87,7 @@ struct ConnectionLogTests {
         #expect(registry.contestedClients.isEmpty)
     }
 
-    @Test("a merged queue drops a will if its client has reconnected, but not because a peer presumed the same will")
+    @Test("a queue merge drops a will if its client has reconnected, but not if a peer only presumed the client gone")
     func presumedElsewhere() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let shard = broker.shards[0]

@@ -39,7 +39,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a migrating session drops a will only if it was superseded before the last marker",
+        "a migrating session drops a will only if a newer connection superseded the will before the last marker",
         arguments: [false, true]
     )
     func migrating(isSupersededEarly: Bool) async throws {

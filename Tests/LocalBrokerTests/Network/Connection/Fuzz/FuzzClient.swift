@@ -162,7 +162,7 @@ final class FuzzClient {
         case .subscribe(let packet): self.expect(.subscribe(packet.packetID, count: packet.subscriptions.count))
         case .unsubscribe(let packet): self.expect(.unsubscribe(packet.packetID, count: packet.filters.count))
         case .pingReq: self.expect(.ping)
-        // No method was agreed on, so there is nothing to authenticate.
+        // AUTH is an error, because the client connected without an authentication method.
         case .connect, .auth, .disconnect: self.mustEnd = true
         case .connAck, .subAck, .unsubAck, .pingResp: preconditionFailure("the decoder takes no packets of servers")
         }

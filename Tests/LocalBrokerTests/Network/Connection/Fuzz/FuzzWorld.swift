@@ -6,7 +6,7 @@ import TestSupport
 
 @testable import LocalBroker
 
-/// One fuzzing episode: two shards in virtual time, and a few clients that share even fewer client identifiers.
+/// One fuzzing episode. It runs two shards in virtual time, with a few clients whose client identifiers often collide.
 final class FuzzWorld {
     private let broker: VirtualBroker
     private var packets: FuzzPackets
