@@ -2,7 +2,7 @@ import Protocol
 
 /// A filter that may contain `%c` and `%u`.
 package enum TopicPattern {
-    /// Whether the filter is valid with ordinary names in it.
+    /// Whether the pattern is a valid filter once ordinary names are substituted for `%c` and `%u`.
     package static func isValid(_ pattern: [UInt8]) -> Bool {
         guard !pattern.starts(with: "$share/".utf8) else { return false }
         guard let filter = Self.filter(pattern, clientID: [0x78], userName: [0x78], isDeny: false) else { return false }

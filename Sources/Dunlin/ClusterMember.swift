@@ -70,7 +70,8 @@ public struct ClusterMemberEvent: Sendable, Hashable {
     public var kind: Kind
     public var member: ClusterMember
 
-    /// Nil for renumberings and name conflicts, which do not change the membership.
+    /// Converts a gossip event. Returns nil for a raised boot epoch or a name conflict, which do not change the
+    /// membership.
     init?(_ event: MembershipEvent) {
         switch event {
         case .joined(let member): (self.kind, self.member) = (.joined, ClusterMember(member))

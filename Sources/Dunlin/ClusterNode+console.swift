@@ -4,7 +4,7 @@ import Gossip
 import LocalBroker
 import Synchronization
 
-/// What the console needs to act on the whole cluster.
+/// The properties and methods with which the console acts on the whole cluster.
 extension ClusterNode {
     /// Whether the node has cluster links, and their peers must prove that they belong to the cluster.
     package var hasAuthenticatedLinks: Bool { self.cluster != nil && self.configuration.authenticatesLinks }

@@ -6,7 +6,7 @@ import NIOCore
 import NIOPosix
 import Support
 
-/// A node whose data directory fails.
+/// Handles a failure of the node's data directory.
 extension ClusterNode {
     private static let diskRetryInterval: Duration = .seconds(2)
     /// How long a node waits for its orderly stop, which a disk that does not respond can block forever.

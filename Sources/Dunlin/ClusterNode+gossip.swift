@@ -68,7 +68,7 @@ extension ClusterNode {
         return tags
     }
 
-    /// Gives gossip the members that the node knew before its restart, and stores the present ones from now on.
+    /// Passes the members that the node knew before its restart to gossip, and lets gossip store the current members.
     private static func addRememberedMembers(to configuration: inout GossipConfiguration, _ broker: Broker) {
         configuration.rememberedMembers = broker.storedMembers.map {
             .init(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)

@@ -16,7 +16,7 @@ extension ClusterNode {
     func waitForOthers(_ cluster: ClusterService, _ gossip: GossipNode) async {
         let known = self.broker.storedMembers
         let knowsOthers = !self.configuration.join.isEmpty || !known.isEmpty
-        // Nobody can know this node yet if the system has just chosen its port.
+        // No peer can know this node's address yet if the system has just chosen its gossip port.
         let isUnknown: Bool = !knowsOthers && self.configuration.gossipPort == 0
         let isFirstNode = knowsOthers && known.isEmpty ? await self.staysAloneAsSeed(gossip) : false
         let timeout: TimeAmount? =

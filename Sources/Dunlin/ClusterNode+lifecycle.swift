@@ -8,7 +8,7 @@ package import NIOCore
 import Support
 
 extension ClusterNode {
-    /// The loops without which the node serves neither its clients nor its cluster.
+    /// The event loops of the broker and of gossip, which the node needs to serve its clients and its cluster.
     package var eventLoops: [any EventLoop] { self.broker.eventLoops + (self.gossip.map { [$0.loop] } ?? []) }
 
     /// - Parameter drainHint: text for the log that explains how to end the wait for a drain.

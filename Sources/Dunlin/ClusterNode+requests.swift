@@ -229,8 +229,8 @@ extension ClusterNode {
                 try await directory.respond($0)
             }
         }
-        // This request needs no cluster key. It affects only members that this node already considers gone, and without
-        // a key any peer can announce by gossip that a member has left.
+        // A forget request is accepted without a cluster key. It affects only members that this node already considers
+        // gone, and without a key any peer can announce by gossip that a member has left anyway.
         if let handler: ForgetRequestHandler = self.forgetHandler {
             router.add(ForgetLocallyRequest.self) { await handler.respondLocally($0) }
         }

@@ -12,7 +12,8 @@ extension ClusterNodeConfiguration {
 
     package var gossipHost: String { self.bindHost ?? "0.0.0.0" }
 
-    /// The wildcard address. It is IPv4's on a host without IPv6, as in many containers, where `::` does not resolve.
+    /// The wildcard address: `::`, or `0.0.0.0` if `::` does not resolve because the host has no IPv6, as in many
+    /// containers.
     package static let anyAddress =
         (try? SocketAddress.makeAddressResolvingHost("::", port: 0)) == nil ? "0.0.0.0" : "::"
 

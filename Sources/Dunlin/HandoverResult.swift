@@ -36,8 +36,8 @@ final class HandoverResult: Sendable {
 
     func waitUntilReported() async {
         while !Task.isCancelled, .now() < self.state.withLock(\.awaitedUntil) {
-            // The control socket must stay open for the next request of the command, which polls and may have been killed.
-            // Cancellation ends the loop.
+            // The control socket must stay open for the next poll of `node drain`. The wait is limited, because the
+            // command may have been killed. Cancellation ends the loop.
             try? await Task.sleep(for: .milliseconds(10))
         }
     }

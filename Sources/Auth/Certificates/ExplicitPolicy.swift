@@ -1,7 +1,7 @@
 /// A conservative check of `requireExplicitPolicy`. (RFC 5280, section 4.2.1.11)
 ///
 /// BoringSSL reports a violation without a certificate, which NIOSSL's verification callback treats as a fatal error.
-/// That check runs last, so `ChainObserver` first refuses any chain that might fail it.
+/// BoringSSL runs its policy check last, so `ChainObserver` first refuses any chain that might fail that check.
 package enum ExplicitPolicy {
     private static let certificatePolicies: String = "2.5.29.32"
     private static let anyPolicy: String = "2.5.29.32.0"

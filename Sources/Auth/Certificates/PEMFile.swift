@@ -2,8 +2,8 @@ package import DunlinFiles
 import Support
 import SwiftASN1
 
-/// The blocks of a PEM file (RFC 7468) as they are found in practice: with text around them, indented, with lines of
-/// any length.
+/// The blocks of a PEM file (RFC 7468). The parser accepts what occurs in practice: surrounding text, indentation and
+/// lines of any length.
 ///
 /// The libraries accept only the strict form and skip anything else, so blocks are converted to that form. An error in
 /// a block is reported only when the block is used.
@@ -72,7 +72,8 @@ package struct PEMFile {
         }
     }
 
-    /// BoringSSL's time to load CA certificates grows with the square of their number.
+    /// The maximum number of blocks. It is limited because BoringSSL's time to load CA certificates grows with the
+    /// square of their number.
     private static let blocksMax: Int = 5000
     /// The size limit for one certificate or key.
     private static let documentBytesMax: Int = 128 * 1024

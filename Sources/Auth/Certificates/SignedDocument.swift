@@ -88,7 +88,7 @@ struct SignedDocument: Sendable {
         let der: [UInt8] = Array(key.encoded)
         if scheme == .ecdsa { return kind == Self.ellipticCurveKey ? self.checkECDSA(digest, der) : .invalid }
         guard kind == Self.rsaKey || kind == Self.rsaPSS else { return .invalid }
-        // "Unsafe" only admits 1024-bit keys, which BoringSSL also accepts in a chain.
+        // The "unsafe" initializer differs only in accepting 1024-bit keys, which BoringSSL also accepts in a chain.
         guard let signer = try? _RSA.Signing.PublicKey(unsafeDERRepresentation: der) else { return .unsupported }
         let signature: _RSA.Signing.RSASignature = _RSA.Signing.RSASignature(rawRepresentation: self.signature)
         let padding: _RSA.Signing.Padding = scheme == .pss ? .PSS : .insecurePKCS1v1_5

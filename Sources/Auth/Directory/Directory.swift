@@ -1,4 +1,4 @@
-/// One node's replica of the cluster's users, roles and bans. A value without IO; times are Unix milliseconds.
+/// One node's replica of the cluster's users, roles and bans. This type performs no I/O. Times are Unix milliseconds.
 ///
 /// Any node may change any record. Concurrent changes leave several versions (see `VersionSet`), and access requires
 /// every version to allow it. Records are spread over 256 buckets, which are the unit of comparison between nodes and

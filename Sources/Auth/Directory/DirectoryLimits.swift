@@ -8,7 +8,8 @@ package struct DirectoryLimits: Sendable {
 
     /// The maximum number of users, and separately of roles. Deleted users and roles do not count.
     package var recordsMax: Int
-    /// The maximum encoded size of one version. History does not count, or a record would eventually become read-only.
+    /// The maximum encoded size of one version. The record's history is not counted, because a record would otherwise
+    /// eventually become read-only.
     package var recordBytesMax: Int
 
     package init(recordsMax: Int = 100_000, recordBytesMax: Int = 256 * 1024) {

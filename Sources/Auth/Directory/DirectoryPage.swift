@@ -78,7 +78,7 @@ extension Directory {
 
 /// Reassembles the records in consecutive pages from one peer.
 package struct DirectoryPageReader: Sendable {
-    /// Enough for the history of 16 million changes to one record.
+    /// The size limit of a reassembled record, which is enough for the history of 16 million changes.
     private static let recordBytesMax: Int64 = 256 * 1024 * 1024
 
     private var partial: [UInt8] = []

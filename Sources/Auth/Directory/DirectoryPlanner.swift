@@ -24,7 +24,8 @@ struct DirectoryPlanner {
             return [Write(key: .user(name), contents: [.deleted(deny: [])])]
         case .grant(let name, let role):
             let write: Write = try self.editUser(name) { user in
-                // Remove the unrestricted role, or revoking the new role would allow everything again.
+                // The unrestricted role is removed, because revoking the new role would otherwise allow everything
+                // again.
                 user.roles.removeAll { $0 == DirectoryRole.unrestrictedName }
                 user.roles.append(role)
             }

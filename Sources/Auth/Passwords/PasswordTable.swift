@@ -1,7 +1,7 @@
 import Crypto
 import Support
 
-/// The users of a password file. A value without IO.
+/// The users of a password file. This type performs no I/O.
 package struct PasswordTable: Sendable {
     package private(set) var hashes: [UserName: PasswordHash] = [:]
     /// Users whose hash is unusable. No other source may authenticate them.
@@ -42,7 +42,8 @@ package struct PasswordTable: Sendable {
     private func iterations(forUnknown user: String) -> Int {
         guard !self.scramIterations.isEmpty else { return PasswordHash.defaultIterations }
         let code = HMACSHA256.code(of: Array("rounds".utf8) + Array(user.utf8), key: self.scramKey)
-        // Scale instead of taking a remainder, so that few names get another count when users are added or removed.
+        // The index is computed by scaling instead of by a remainder, so that few unknown names get a different
+        // iteration count when users are added or removed.
         let share = code.prefix(4).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         return self.scramIterations[Int((share * UInt64(self.scramIterations.count)) >> 32)]
     }

@@ -17,7 +17,7 @@ package struct JWTClaims: JWTPayload {
         try container.encode(self.values)
     }
 
-    /// Does nothing: `check` checks the claims, as it knows the time and the configuration.
+    /// Does nothing. The claims are validated by `check`, which has the current time and the configuration.
     package func verify(using algorithm: some JWTAlgorithm) async throws {}
 
     package enum Decision {

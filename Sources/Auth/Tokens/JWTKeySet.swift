@@ -205,7 +205,7 @@ package struct JWTKeySet: Sendable {
         )
     }
 
-    /// A key set, or what some programs write instead: a list of keys, or a single one.
+    /// A JSON Web Key Set. An array of keys or a single key is accepted too, because some programs write those forms.
     private struct WebKeySet: Decodable {
         var keys: [Member]
 
@@ -267,7 +267,7 @@ package struct JWTKeySet: Sendable {
     private mutating func add(jwks text: String, _ path: String, allowsJSON5: Bool = true) throws(AccessFileError) {
         let set: WebKeySet
         let decoder = JSONDecoder()
-        // Files written by hand have comments, and commas after the last item.
+        // JSON5 is allowed for handwritten files, which may contain comments and trailing commas.
         decoder.allowsJSON5 = allowsJSON5
         do {
             set = try decoder.decode(WebKeySet.self, from: Data(text.utf8))

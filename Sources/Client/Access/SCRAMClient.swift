@@ -13,7 +13,7 @@ struct SCRAMClient {
         }
     }
 
-    /// Fewer iterations are insecure, and more would let a server keep the client busy.
+    /// The accepted iteration counts. Fewer iterations are insecure, and more would let a server keep the client busy.
     private static let iterationsRange = 4096...10_000_000
     /// The GS2 header, which says that the client offers no channel binding.
     private static let header = "n,,"

@@ -341,7 +341,8 @@ final class ClientConnection: ChannelInboundHandler {
             let status = TCPStatus(of: channel)
             let buffered = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
             self.pingTimeout = PingTimeout(
-                // Under backpressure or behind a proxy, delivered messages can still be ahead of PINGREQ.
+                // Under backpressure or behind a proxy, messages that TCP has delivered can still be queued ahead of
+                // PINGREQ.
                 isClientIdle ? timeout : max(timeout, self.keepAlive),
                 acknowledgedBytes: status?.acknowledgedBytes ?? 0,
                 undeliveredBytes: (status?.undeliveredBytes ?? 0) + buffered,

@@ -72,7 +72,7 @@ extension ClientShell {
     /// Passes the received messages to their readers.
     func deliver() {
         guard !self.session.received.isEmpty else { return }
-        // Swap instead of copying, which would cost more than everything else here.
+        // The messages are swapped out, because copying them would cost more than the rest of this method.
         var received = ClientSession.Received()
         swap(&received, &self.session.received)
         // Usually all messages are for one reader.

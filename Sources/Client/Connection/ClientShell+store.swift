@@ -35,7 +35,8 @@ extension ClientShell {
         }
     }
 
-    /// Writes pending output to the connection, after storing the state that a restarted process would need for it.
+    /// Writes pending output to the connection, after storing the session state that a restarted process would need to
+    /// complete these exchanges.
     func flush() {
         guard let store else {
             if let output = self.takeOutput() { self.connection?.write(output) }

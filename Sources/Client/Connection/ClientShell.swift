@@ -25,7 +25,7 @@ final class ClientShell {
     /// Receives the messages that match no active subscription.
     let unclaimed: MessageFeed
     var unclaimedMessages: [UnclaimedMessage] = []
-    /// Where other members of the server's cluster serve clients, by the names of their listeners.
+    /// The client addresses of the other members of the server's cluster, keyed by listener name.
     var members: [String: String] = [:]
     var hasRequestedMembers = false
     let statistics: StatisticsBox

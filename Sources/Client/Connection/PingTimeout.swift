@@ -1,8 +1,8 @@
 import NIOCore
 
-/// The wait for PINGRESP. It starts over whenever TCP delivers bytes that were written before PINGREQ, which can take
-/// minutes after a large message. Later bytes do not count, because the kernel of a frozen server acknowledges them
-/// too.
+/// The timeout for PINGRESP. It restarts whenever TCP delivers bytes that were written before PINGREQ, because
+/// delivering a large message can take minutes. Bytes written after PINGREQ do not restart it, because the kernel of a
+/// frozen server acknowledges them too.
 struct PingTimeout {
     private let duration: TimeAmount
     private var deadline: NIODeadline

@@ -23,7 +23,7 @@ package struct ServerNameCheck {
         return Self.addressBytes(name) == nil ? name : nil
     }
 
-    /// The configured name can also be a pattern, or a common name such as "MQTT Broker".
+    /// Whether the configured name is a host name, rather than a pattern or a common name such as "MQTT Broker".
     private var isHostName: Bool {
         HostName.isValid(self.name[...]) && self.name.allSatisfy { $0.isASCII && $0 != "*" }
     }

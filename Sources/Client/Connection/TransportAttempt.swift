@@ -8,7 +8,7 @@ package protocol TransportDelegate: AnyObject {
     func onTransportReady(_ channel: any Channel) throws
     /// The attempt failed before it was ready. Called at most once.
     func onTransportFailed(_ text: String, in layer: TransportAttempt.Layer)
-    /// The time for all handshakes has passed on a channel that is ready and still open.
+    /// Called when the handshake deadline passes while the channel is ready and still open.
     func onHandshakeDeadline()
 }
 

@@ -14,7 +14,7 @@ package protocol OutgoingQueue {
 }
 
 extension OutgoingQueue {
-    // Only persistent queues need these.
+    // These methods do nothing by default, because only persistent queues need them.
     package mutating func willSend(_ message: OutgoingMessage, packetID: UInt16) {}
     package mutating func released(packetID: UInt16) {}
     package mutating func settled(packetID: UInt16) {}

@@ -4,7 +4,7 @@ import Protocol
 /// Records the state that a restarted process needs: the unacknowledged messages, their packet identifiers, and the
 /// finished incoming QoS 2 messages.
 ///
-/// A value without I/O, which produces the batches to append to each file. Files are written in sequence, and the
+/// This type performs no I/O; it produces the batches to append to each file. Files are written in sequence, and the
 /// oldest is deleted once none of its messages is needed. Each file therefore begins with the identifiers that are in
 /// use.
 struct QueueLog {

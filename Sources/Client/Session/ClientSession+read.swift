@@ -182,7 +182,8 @@ extension ClientSession {
         return route
     }
 
-    /// Call it after adding or removing a reader. Clears the cached route and sends the resulting requests.
+    /// Clears the cached route and sends any pending SUBSCRIBE and UNSUBSCRIBE packets. Must be called after a reader
+    /// is added or removed.
     mutating func onReadersChanged() {
         self.lastRoute = nil
         self.sendRequests()

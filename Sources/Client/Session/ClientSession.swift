@@ -4,8 +4,8 @@ import Protocol
 /// The client's side of one MQTT session, across connections: messages in flight, acknowledgements owed and
 /// subscriptions.
 ///
-/// A value without sockets, clocks or randomness. Calls append bytes for the server to `output`, and messages for
-/// readers to `received`.
+/// This type uses no sockets, clocks or randomness. Its methods append bytes for the server to `output`, and messages
+/// for readers to `received`.
 struct ClientSession {
     /// Incoming messages in order, and their readers.
     struct Received {

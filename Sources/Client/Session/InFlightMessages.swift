@@ -27,7 +27,7 @@ struct InFlightMessages {
     private var isInSequence: Bool = true
 
     var isEmpty: Bool { self.entries.isEmpty }
-    /// Includes settled entries that wait for earlier ones.
+    /// The number of entries, including settled entries that are kept until the earlier ones are settled.
     var count: Int { self.entries.count }
 
     /// The messages whose exchanges are not complete.
@@ -144,8 +144,8 @@ struct InFlightMessages {
         (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
     }
 
-    /// Identifiers in sequence have few gaps, so an entry is at or shortly before the offset that its identifier
-    /// implies.
+    /// Returns the offset of the entry with this identifier. Identifiers in sequence have few gaps, so an entry is at
+    /// or shortly before the offset that its identifier implies.
     private func offset(of packetID: UInt16) -> Int? {
         guard !self.entries.isEmpty else { return nil }
         guard self.isInSequence else { return (0..<self.entries.count).first { self.entries[$0].packetID == packetID } }

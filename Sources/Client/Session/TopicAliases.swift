@@ -8,7 +8,8 @@ import Darwin
 
 /// The topic aliases that the client has assigned on one connection. (MQTT 5, section 3.3.2.3.4)
 struct TopicAliases {
-    /// The property takes three bytes, and can add one each to the Property Length and the Remaining Length.
+    /// The most bytes that an alias adds to a packet: three for the property, and one each for a longer Property Length
+    /// and Remaining Length.
     static let overheadBytesMax: Int = 5
     /// The shortest topic that gets an alias. An alias saves almost nothing on shorter ones.
     private static let topicBytesMin = 8

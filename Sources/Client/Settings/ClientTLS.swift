@@ -47,7 +47,8 @@ public struct ClientTLS: Hashable, Sendable {
             .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
             .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512, .ed25519, .rsaPkcs1Sha1,
         ]
-        // An unresponsive server never confirms the shutdown, and the next attempt waits for it.
+        // The timeout is short, because an unresponsive server never confirms the TLS shutdown, and the next connection
+        // attempt waits for that shutdown.
         configuration.shutdownTimeout = .seconds(1)
         switch self.verification {
         // `ServerNameCheck` verifies the name.

@@ -10,7 +10,7 @@ import Support
 actor HealthService {
     /// Rounds are at least this far apart, however many events ask for one.
     private static let roundSpacing: Duration = .seconds(1)
-    /// How often the growing counts of losses are written, to spare flash memory.
+    /// How often the growing counts of lost messages are written to disk. The interval is long to reduce flash wear.
     private static let countInterval: TimeAmount = .minutes(10)
 
     private let monitor: AlertMonitor

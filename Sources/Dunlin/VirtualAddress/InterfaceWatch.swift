@@ -6,7 +6,7 @@ import Glibc
 import Darwin
 #endif
 
-/// Calls a closure when an interface or an IPv4 address of this host changes. It costs nothing while they do not.
+/// Calls a closure when an interface or an IPv4 address of this host changes. It uses no CPU time between changes.
 ///
 /// @unchecked Sendable is safe because a dispatch source may be cancelled from any thread.
 final class InterfaceWatch: @unchecked Sendable {

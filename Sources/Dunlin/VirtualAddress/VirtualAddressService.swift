@@ -21,7 +21,7 @@ final class VirtualAddressService: Sendable {
     /// The longest gap between readiness checks before keepalived counts as stopped. It checks the node every second,
     /// with a timeout of three seconds.
     private static let checkGapMax: TimeAmount = .seconds(6)
-    /// How long changes collect before they are sent, and how long a failed update delays the next.
+    /// How long changes are batched before they are sent. `retryTime` is the delay after a failed update.
     private static let batchTime: Duration = .milliseconds(20)
     private static let retryTime: Duration = .seconds(1)
 

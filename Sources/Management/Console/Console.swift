@@ -120,7 +120,7 @@ public final class Console: Service {
         }
     }
 
-    /// Reads all files, as a start does.
+    /// Reads and validates all configured files, as `start` does.
     ///
     /// - Throws: the error with which `start` would fail.
     package func check() throws {
@@ -158,7 +158,7 @@ public final class Console: Service {
         }
     }
 
-    /// Opens the port for a moment.
+    /// Checks that the port is available by binding it briefly.
     ///
     /// - Parameter ports: ports that will be free by the start.
     /// - Throws: the error with which `start` would fail.
@@ -314,7 +314,8 @@ public final class Console: Service {
         return response
     }
 
-    /// Opens an MQTT connection to the broker for the web console. It requires `operate`, which may read all payloads.
+    /// Opens an MQTT connection to the broker for the web console. The request needs the `operate` permission, which
+    /// allows reading all payloads.
     private func openWebSocket(
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> (socket: CInt, grant: AccessGrant) {

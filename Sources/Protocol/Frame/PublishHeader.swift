@@ -119,8 +119,8 @@ package struct PublishHeader: Sendable {
         return next
     }
 
-    /// Appends one more subscription identifier to property bytes, for overlapping subscriptions that are served by one
-    /// copy. [MQTT-3.3.4-4]
+    /// Appends another subscription identifier to encoded properties, for a message that is sent once for several
+    /// overlapping subscriptions. [MQTT-3.3.4-4]
     package static func append(subscriptionIdentifier: UInt32, to properties: inout ByteBuffer) {
         properties.writeInteger(PropertyIdentifier.subscriptionIdentifier.rawValue)
         VariableByteInteger.write(Int(subscriptionIdentifier), into: &properties)

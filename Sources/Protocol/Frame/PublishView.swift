@@ -30,7 +30,7 @@ package struct PublishView: Sendable {
     @inlinable package var properties: Range<Int> { Range(uncheckedBounds: (self.propertiesStart, self.propertiesEnd)) }
     @inlinable package var payload: Range<Int> { Range(uncheckedBounds: (self.payloadStart, self.payloadEnd)) }
 
-    /// Reads the PUBLISH a frame holds.
+    /// Parses and validates the PUBLISH packet in a frame.
     /// - Parameter sender: a client may not send a subscription identifier [MQTT-3.3.4-6].
     package init(
         frame: Frame,
@@ -90,7 +90,7 @@ package struct PublishView: Sendable {
 
     // MARK: Forwarding
 
-    /// Whether the property bytes can be forwarded as they are: nothing in them is for this hop only.
+    /// Whether the property bytes can be forwarded unchanged, because none of the properties applies only to this hop.
     package var canForwardPropertiesUnchanged: Bool {
         self.topicAlias == 0 && self.messageExpiryInterval == nil && self.subscriptionIdentifierBytes == 0
     }

@@ -12,7 +12,7 @@ package struct SubscribeView: Sendable {
     /// The filters with their options, in order.
     package let subscriptions: Subscriptions
 
-    /// Reads the SUBSCRIBE a frame holds.
+    /// Parses and validates the SUBSCRIBE packet in a frame.
     package init(frame: Frame, in bytes: RawSpan, version: ProtocolVersion) throws(ProtocolError) {
         try frame.checkFlags(.subscribe, version)
         var cursor = Cursor(frame)

@@ -1,9 +1,9 @@
 /// Validates MQTT strings: well-formed UTF-8 without surrogates or overlong forms [MQTT-1.5.4-1], and without U+0000
 /// [MQTT-1.5.4-2].
 ///
-/// U+FEFF is an ordinary character and kept [MQTT-1.5.4-3]. Control characters and non-characters are allowed, as the
-/// specification leaves them to the receiver and clients do send them, but they are reported.
-/// ASCII, which is nearly all of the traffic, is taken eight bytes at a time.
+/// U+FEFF is treated as an ordinary character [MQTT-1.5.4-3]. Control characters and noncharacters are reported but
+/// allowed, because the specification leaves the choice to the receiver and clients do send them. ASCII, which is
+/// nearly all of the traffic, is validated eight bytes at a time.
 package enum UTF8Validation {
     /// Throws at the first byte that breaks a rule.
     package static func validate(_ bytes: RawSpan, _ range: Range<Int>) throws(ProtocolError) {
@@ -25,7 +25,8 @@ package enum UTF8Validation {
             offset += 8
         }
         if offset < end && range.count >= 8 {
-            // The last eight bytes overlap what has been seen, which costs less than going byte by byte.
+            // The last eight bytes overlap bytes that were already checked, but this is faster than checking byte by
+            // byte.
             let word = bytes.unsafeLoadUnaligned(fromByteOffset: end - 8, as: UInt64.self)
             return Self.isSuspicious(word, refusesWildcards) ? offset : end
         }

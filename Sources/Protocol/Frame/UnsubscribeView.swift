@@ -8,7 +8,7 @@ package struct UnsubscribeView: Sendable {
     /// The topic filters, in order. There is at least one.
     package let filters: Filters
 
-    /// Reads the UNSUBSCRIBE a frame holds.
+    /// Parses and validates the UNSUBSCRIBE packet in a frame.
     package init(frame: Frame, in bytes: RawSpan, version: ProtocolVersion) throws(ProtocolError) {
         try frame.checkFlags(.unsubscribe, version)
         var cursor = Cursor(frame)

@@ -1,6 +1,7 @@
 package import NIOCore
 
-/// The length encoding of MQTT: seven bits a byte, low bits first, four bytes at most (MQTT 5, section 1.5.5).
+/// MQTT's Variable Byte Integer: up to four bytes with seven bits each, least significant bits first (MQTT 5, section
+/// 1.5.5).
 package enum VariableByteInteger {
     /// The largest value: 268,435,455.
     package static let max = 268_435_455

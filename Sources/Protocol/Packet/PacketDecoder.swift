@@ -1,6 +1,6 @@
 /// Reads whole packets into values. Packets on the hot path have views instead, such as `PublishView`.
 package enum PacketDecoder {
-    /// The packet a frame holds.
+    /// Decodes the packet in a frame.
     /// - Parameters:
     ///   - version: the connection's protocol version. It is ignored for CONNECT, which states its own.
     ///   - sender: the side that wrote the packet; packets and properties of the other side are refused.

@@ -16,7 +16,7 @@ package enum PacketType: UInt8, Sendable, Hashable, CaseIterable {
     case disconnect = 14
     case auth = 15
 
-    /// The low four bits of the first byte of any packet of this kind but PUBLISH [MQTT-2.1.3-1].
+    /// The fixed flags in the low four bits of the first byte. Does not apply to PUBLISH [MQTT-2.1.3-1].
     package var flags: UInt8 {
         switch self {
         case .pubRel, .subscribe, .unsubscribe: 0b0010
@@ -24,7 +24,7 @@ package enum PacketType: UInt8, Sendable, Hashable, CaseIterable {
         }
     }
 
-    /// The first byte of any packet of this kind but PUBLISH.
+    /// The first byte of a packet of this type. Does not apply to PUBLISH, whose flags vary.
     package var firstByte: UInt8 {
         self.rawValue << 4 | self.flags
     }

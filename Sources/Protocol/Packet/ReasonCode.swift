@@ -91,7 +91,7 @@ extension ReasonCode {
         }
     }
 
-    /// The reason a CONNACK return code of MQTT 3 stands for; `nil` for the reserved ones.
+    /// Converts an MQTT 3 CONNACK return code. Returns `nil` for a reserved code.
     package init?(connectReturnCode code: UInt8) {
         switch code {
         case 0: self = .success

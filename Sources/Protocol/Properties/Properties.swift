@@ -1,6 +1,6 @@
 /// The properties of an MQTT 5 packet; all empty in MQTT 3.
 ///
-/// One type for all packets: which properties a packet may carry is checked on reading and writing.
+/// All packet types share this type. Decoding and encoding check which properties a packet may carry.
 /// Strings that are canonically equivalent are equal in Swift but not in MQTT: compare their `utf8`.
 public struct Properties: Hashable, Sendable {
     // MARK: A message

@@ -98,7 +98,8 @@ struct PropertyScan {
         }
     }
 
-    /// User properties repeat everywhere, subscription identifiers in a PUBLISH (MQTT 5, section 3.3.2.3.8).
+    /// Whether a property may occur more than once. User properties may repeat in any packet, and subscription
+    /// identifiers only in a PUBLISH (MQTT 5, section 3.3.2.3.8).
     private static func mayRepeat(_ identifier: PropertyIdentifier, _ allowed: PropertySet) -> Bool {
         switch identifier {
         case .userProperty: true

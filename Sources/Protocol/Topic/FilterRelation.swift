@@ -1,6 +1,6 @@
-/// How two valid topic filters (without `$share/…`) relate, as sets of topics. `covers` and `overlaps` read the
-/// filters in place and do not allocate, because a client may subscribe to thousands of filters at once, and each is
-/// compared with each rule.
+/// Compares two valid topic filters (without `$share/…`) as sets of topics. `covers` and `overlaps` read the filters in
+/// place and do not allocate, because a client may subscribe to thousands of filters at once, and each filter is
+/// compared with every ACL rule.
 ///
 /// As in MQTT, a wildcard in the first level matches no topic that begins with `$`, and `a/#` matches `a`.
 package enum FilterRelation {
@@ -56,7 +56,7 @@ package enum FilterRelation {
         var length: Int = -1
         var (mine, other) = (lefts.next(), permissions.next())
         while true {
-            // A `#` stays in place until the other filter ends.
+            // After one filter reaches `#`, that level is matched against all remaining levels of the other filter.
             let isMineOpen: Bool = mine.map(Self.isHash) ?? false
             let isOtherOpen: Bool = other.map(Self.isHash) ?? false
             guard let first = mine, let second = other else {

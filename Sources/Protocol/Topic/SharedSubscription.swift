@@ -2,7 +2,7 @@
 package struct SharedSubscription: Hashable, Sendable {
     /// The ShareName.
     package var group: Range<Int>
-    /// The topic filter messages are matched with.
+    /// The byte range of the topic filter that follows the ShareName.
     package var filter: Range<Int>
 
     /// Whether a filter begins with `$share/` and so names a shared subscription.

@@ -1,4 +1,4 @@
-/// Rules of topic names, the topics messages are published to (MQTT 5, section 4.7).
+/// The rules for topic names, to which messages are published (MQTT 5, section 4.7).
 package enum TopicName {
     /// The longest topic in bytes [MQTT-4.7.3-3].
     package static let bytesMax = 65_535

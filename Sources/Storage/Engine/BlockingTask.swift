@@ -4,7 +4,8 @@ package enum BlockingTask {
 
     static var isCurrent: Bool { Self.isMarked.get() }
 
-    /// Runs `body` as such a task. It must not start other tasks that use a storage, as they would inherit the mark.
+    /// Runs `body` as a task that is marked as having its own thread. `body` must not start other tasks that use a
+    /// storage, because they would inherit the mark.
     package static func run(on executor: any TaskExecutor, _ body: @escaping @Sendable () async -> Void) async {
         await Self.start(on: executor, body).value
     }

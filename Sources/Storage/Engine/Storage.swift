@@ -34,7 +34,8 @@ public enum StorageChange: Sendable, Equatable {
     /// present one has a higher stamp.
     case put(StoredValue)
     case delete(StorageKey)
-    /// Deletes a session with its subscriptions, deliveries, receipts and will. Messages have their own deletions.
+    /// Deletes a session with its subscriptions, deliveries, receipts and will. Messages are deleted by separate
+    /// changes.
     case deleteSession(UInt64)
     /// Deletes a topic's retained message or tombstone, unless its stamp is higher than `stamp`.
     case deleteRetained(topic: [UInt8], stamp: UInt64)

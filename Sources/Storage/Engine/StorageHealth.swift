@@ -29,9 +29,9 @@ struct HealthTracker: Sendable {
         var reason: String
     }
 
-    /// A slow memory card can stall for several seconds.
+    /// How long a call may take before the disk counts as failing. A slow memory card can stall for several seconds.
     private static let callTimeMax: Duration = .seconds(10)
-    /// Large writes get extra time at this rate.
+    /// The write rate that is assumed when calculating the extra time allowed for a large write.
     private static let slowestBytesPerSecond: Int = 1 << 20
     /// How long a read fault counts. A failed read is retried every second while its data is needed, but nothing
     /// reports when the data is no longer needed.

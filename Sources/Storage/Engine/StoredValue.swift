@@ -61,7 +61,8 @@ public enum StorageKey: Sendable, Hashable {
         }
     }
 
-    /// Every write hashes its keys several times, so the frequent ones are reduced to a single word.
+    /// Hashes the key. Every write hashes its keys several times, so the common kinds of key are reduced to a single
+    /// word.
     public func hash(into hasher: inout Hasher) {
         let odd: UInt64 = 0x2545_f491_4f6c_dd1d
         switch self {
@@ -250,7 +251,7 @@ public enum Stored {
         public var topic: [UInt8]
         /// The message in the format of `Stored.Message.record`. It is empty if the topic was cleared.
         public var record: [UInt8]
-        /// Orders the values of a topic.
+        /// The version that orders the retained messages of a topic. A higher stamp is newer.
         public var stamp: UInt64
 
         public init(topic: [UInt8], record: [UInt8], stamp: UInt64) {

@@ -2,8 +2,8 @@ package import NIOCore
 
 /// Decides which remote addresses belong to a private network.
 ///
-/// Without authentication, MQTT listeners serve only these addresses. Without a cluster key, gossip and links use only
-/// these. A new user can thus try the broker locally without exposing it to the Internet.
+/// Without authentication, MQTT listeners serve only private addresses. Without a cluster key, gossip and links use
+/// only private addresses. A new user can thus try the broker locally without exposing it to the Internet.
 package enum AddressRule {
     /// Whether an address is private in the sense of `AddressScope`. A Unix socket is; an unknown address is not.
     package static func isPrivate(_ address: SocketAddress?) -> Bool {

@@ -30,8 +30,8 @@ package final class AlignedTimer: Sendable {
         _ = self.body.withLock { $0.take() }
     }
 
-    /// The first multiple that is at least half an interval away, so that a late run is not followed by another at
-    /// once.
+    /// Returns the first multiple of the interval that is at least half an interval after `now`, so that a late run is
+    /// not immediately followed by another.
     static func deadline(after now: NIODeadline, every interval: TimeAmount, since origin: NIODeadline) -> NIODeadline {
         let count = ((now - origin).nanoseconds + interval.nanoseconds / 2) / interval.nanoseconds + 1
         return origin + interval * count

@@ -1,7 +1,7 @@
 extension String {
     /// This text as a JSON string literal, in which quotes, backslashes and characters below U+0020 are escaped.
     ///
-    /// The parameters choose between equivalent spellings, because each released output keeps its own.
+    /// The parameters choose between equivalent escapes, because existing output formats must not change.
     ///
     /// - Parameters:
     ///   - shortEscapes: what to write instead of a `\u` escape, such as `\n` for a line feed.

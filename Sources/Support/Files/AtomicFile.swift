@@ -22,8 +22,8 @@ package enum AtomicFile {
         try body()
     }
 
-    /// Writes a file that only its owner may read, and also the directory's group if the directory has `g+s`. If root
-    /// creates a file, it belongs to the directory's owner: so a service's user can read it.
+    /// Writes a file that only its owner may read. If the directory has `g+s`, the directory's group may read it too. A
+    /// file that root creates is given to the directory's owner, so that a service's user can read it.
     ///
     /// The new content goes into a temporary file, which is then renamed. An existing file keeps its owner, group and
     /// mode. A symbolic link stays, and its target is replaced.

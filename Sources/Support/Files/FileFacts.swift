@@ -23,7 +23,8 @@ package struct FileFacts: Sendable {
     /// Returns nil if the path does not exist or is inaccessible. Symbolic links are not followed.
     package init?(_ path: String) {
         guard let attributes = try? FileManager.default.attributesOfItem(atPath: path) else { return nil }
-        // Numbers are unsigned integers of several types, but NSNumber in a program that links all of Foundation.
+        // Numeric attributes are unsigned integers of various types, or NSNumber if the program links all of
+        // Foundation.
         func number(_ key: FileAttributeKey) -> Int? {
             (attributes[key] as? any BinaryInteger).flatMap { Int(exactly: $0) } ?? attributes[key] as? Int
         }

@@ -20,7 +20,8 @@ struct DrainCommand: ParsableCommand {
     private static let unaskedWaitSecondsMax: Int = 30
 
     func run() throws {
-        // Earlier releases do not report the outcome. Other errors recur in the next request.
+        // Errors are ignored here, because earlier releases do not report the outcome, and any other error recurs in
+        // the next request.
         let node = self.wait == false ? nil : try? NodeFinder(wanted: self.options.node).find()
         let before = try? node?.send(HandoverRequest())
         let response = try self.options.send(DrainRequest())

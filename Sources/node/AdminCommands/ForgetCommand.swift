@@ -44,7 +44,7 @@ struct ForgetCommand: ParsableCommand {
         if let failure: String = response.failure { try NodeCommandOptions.fail(failure) }
     }
 
-    /// - Returns: nil if the node runs a release that cannot count.
+    /// - Returns: nil if the node runs a release that cannot count a member's backlog.
     private func countBacklog() throws -> Int? {
         signal(SIGPIPE, SIG_IGN)
         let request = BacklogRequest(name: self.name)

@@ -15,7 +15,7 @@ import Glibc
 import Darwin
 #endif
 
-/// The options that all commands share that send requests to a running node.
+/// The options shared by all commands that send requests to a running node.
 package struct NodeCommandOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

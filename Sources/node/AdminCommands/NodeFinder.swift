@@ -100,7 +100,7 @@ package struct NodeFinder {
 }
 
 extension IdentityRequest.Response {
-    /// Whether this is the node's name or one of its addresses.
+    /// Whether `wanted` is the node's name or one of its addresses.
     func matches(by wanted: String) -> Bool {
         if wanted == self.name { return true }
         guard let address = HostPort(argument: wanted) else { return false }

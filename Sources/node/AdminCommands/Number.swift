@@ -1,7 +1,7 @@
 import Dunlin
 import DunlinClientCommands
 
-/// Parsers for numbers with a range, which their errors name.
+/// Parsers for numbers that must lie within a range. Their error messages state the range.
 package enum Number {
     /// A whole number.
     package static func count(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
@@ -68,6 +68,7 @@ package struct WrongValue: Error, CustomStringConvertible {
 
     package var description: String { Self.words + self.valid }
 
-    /// Precedes `valid` in the description, so that it can be found in the argument parser's message.
+    /// The text that precedes `valid` in the description, by which `valid` can be located in the argument parser's
+    /// message.
     package static let words = "expected "
 }

@@ -49,7 +49,7 @@ enum PasswordPrompt {
 private enum TerminalGuard {
     typealias Handler = @convention(c) (Int32) -> Void
 
-    /// Written only before the signal handlers are installed, which read it.
+    /// The terminal settings that the signal handlers restore. They are written only before the handlers are installed.
     nonisolated(unsafe) private static var settings = termios()
     private static let signals = [SIGINT, SIGTERM, SIGQUIT]
 

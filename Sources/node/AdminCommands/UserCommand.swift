@@ -157,7 +157,8 @@ struct UserCommand: ParsableCommand {
 
         func run() throws {
             signal(SIGPIPE, SIG_IGN)
-            // A revocation must not depend on the count, which a node of an earlier release cannot give.
+            // Errors are ignored, because a revocation must work even if the node runs an earlier release that cannot
+            // count sessions.
             let found: UserSessionsRequest.Response? = try? NodeFinder(wanted: self.options.node).find().send(
                 UserSessionsRequest(user: self.name),
                 within: .seconds(10)

@@ -1,4 +1,5 @@
-/// Tells whether bytes are JSON (RFC 8259). `JSONDecoder` cannot: it checks only the values that it is asked for.
+/// Checks whether bytes are valid JSON (RFC 8259). `JSONDecoder` is unsuitable, because it validates only the values
+/// that it is asked to decode.
 ///
 /// Devices often format JSON by hand, so a byte order mark and trailing commas are accepted.
 struct JSONSyntax {

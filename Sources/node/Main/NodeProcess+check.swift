@@ -60,7 +60,7 @@ extension NodeProcess {
 
     /// The running node that a node with these settings would replace, if it responds.
     private var predecessor: IdentityRequest.Response? {
-        // The real user is the node's, even after root privileges were restored.
+        // The real user ID is still that of the node's user, even after root privileges have been restored.
         let paths: [String] =
             switch self.controlPlace(userID: getuid()) {
             case .path(let path): [path]

@@ -122,7 +122,7 @@ struct NodeProcess {
     private func printReady(_ node: ClusterNode, _ console: Console?) {
         var addresses = node.addresses
         addresses["console"] = HostPortText.of(console?.address)
-        // A listener of the settings file may have the name of one that is off.
+        // A listener in the settings file may have the same name as a disabled listener.
         var seen: Set<String> = []
         let names =
             self.options.listenerSettings.map(\.name).filter { seen.insert($0).inserted } + [

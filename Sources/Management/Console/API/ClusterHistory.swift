@@ -8,7 +8,8 @@ struct ClusterHistory: Encodable, Sendable {
         case end, series, partial, totals, nodes
     }
 
-    /// Every node has all retained messages, so their counts are not added up.
+    /// The name of the series of retained message counts. Every node has all retained messages, so this series is not
+    /// summed.
     private static let replicated: String = "retained"
 
     let intervalSeconds: Int

@@ -11,7 +11,8 @@ extension ConsoleAPI {
         /// The nodes on which the client was connected or had a session.
         var found: [String]
         var nodes: [UnavailableNode]
-        /// The members that have not applied `keep-out`, including dead ones. Nil without that parameter.
+        /// The members, including dead ones, that have not applied the ban. Nil unless the `keep-out` parameter was
+        /// given.
         var pending: [String]?
     }
 

@@ -11,7 +11,8 @@ extension ConsoleAPI {
         var name: String
         /// The full topic name, up to and including this level.
         var topic: String
-        /// Whether this topic has a retained message. `levels` is whether there are topics below it.
+        /// Whether this topic has a retained message. The `levels` field says whether there are topics below this
+        /// topic.
         var message: Bool
         var levels: Bool
     }

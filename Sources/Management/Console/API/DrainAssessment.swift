@@ -1,7 +1,7 @@
 import DunlinControl
 import Support
 
-/// Whether a node may be stopped now, and what would happen to its clients. A value without IO.
+/// Whether a node may be stopped now, and what would happen to its clients. This type performs no I/O.
 struct DrainAssessment: Encodable, Equatable, Sendable {
     var node: String
     var possible: Bool

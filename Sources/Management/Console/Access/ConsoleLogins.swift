@@ -19,8 +19,8 @@ final class ConsoleLogins: Sendable {
         var waiting: Task<Set<String>, Never>?
         var latest: Task<Set<String>, Never>?
         var throttle = LoginThrottle()
-        /// For each issuer, the token that its calls of `node token` share once the number of such logins reaches the
-        /// limit.
+        /// For each issuer, the token that further `node token` calls share once the number of command logins reaches
+        /// its limit.
         var sharedTokens: [String?: (token: String, since: NIODeadline)] = [:]
     }
 
@@ -186,7 +186,7 @@ final class ConsoleLogins: Sendable {
             let request: LoginsRequest = LoginsRequest(
                 logins: Array(logins[start...].prefix(LoginsRequest.loginsMax))
             )
-            // The next exchange tries again.
+            // If the request fails, the next exchange sends the logins again.
             guard (try? await requests.send(request, of: name)) != nil else { return false }
         }
         return true

@@ -1,7 +1,7 @@
 import NIOCore
 import Support
 
-/// The console's logins. Only hashes of the tokens are kept. A value without a clock.
+/// The console's logins. Only hashes of the tokens are kept. The caller supplies the current time.
 ///
 /// An ended login is remembered until it would have expired, so that merging another node's logins cannot revive it.
 struct ConsoleSessions: Sendable {
@@ -66,7 +66,8 @@ struct ConsoleSessions: Sendable {
         }
         for (token, session) in latest.filter({ self.sessions[$0.key]?.owner == nil }).dropFirst(Self.rememberedMax) {
             self.sessions[token] = nil
-            // The margin covers the time in transit, by which a replicated login's lifetime grows.
+            // The margin is needed because a replicated login's lifetime grows by the time that the login spends in
+            // transit.
             self.forgottenUntil = max(self.forgottenUntil, session.end + .seconds(5))
         }
     }
@@ -111,7 +112,7 @@ struct ConsoleSessions: Sendable {
         return SecretHash(lines.sorted().joined(separator: "\n"))
     }
 
-    /// The logins that a peer with `known` lacks, or does not know to have ended.
+    /// Returns the logins that are missing from a peer's `known` list, or that have ended without the peer knowing.
     func logins(beyond known: [LoginsRequest.Login] = [], now: NIODeadline) -> [LoginsRequest.Login] {
         var sessions: [SecretHash: Session] = self.sessions.filter { now < $0.value.end }
         for login in known where login.owner == nil || sessions[login.token]?.owner != nil {

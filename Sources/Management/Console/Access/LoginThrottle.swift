@@ -2,9 +2,9 @@ import LocalBroker
 import NIOCore
 import Support
 
-/// Limits failed console logins by client address. A value without a clock.
+/// Limits failed console logins by client address. The caller supplies the current time.
 ///
-/// There is no limit by user name alone, with which anybody could lock an operator out.
+/// There is no limit by user name alone, because anybody could use such a limit to lock an operator out.
 struct LoginThrottle: Sendable {
     private struct Key: Hashable, Sendable {
         var origin: AddressOrigin?

@@ -169,7 +169,8 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
             self.isResponding = false
             guard keepsAlive, case .success = result else { return self.close() }
             self.close(after: self.times.idle)
-            // This adds no bytes but releases the next pipelined request, so unread responses cannot pile up.
+            // Writing the end of the response adds no bytes, but releases the next pipelined request. Delaying it until
+            // now keeps unread responses from piling up.
             self.context?.writeAndFlush(self.wrapOutboundOut(.end(nil)), promise: nil)
         }
     }

@@ -78,7 +78,8 @@ final class ConsoleServer: Sendable {
     }
 }
 
-/// The open connections of the port, the one that has been idle for longest first. Owned by its event loop.
+/// The port's open connections, ordered from the longest idle to the most recently used. Owned by the port's event
+/// loop.
 ///
 /// A health check must always be able to connect, so at the limit a new connection replaces one from the address that
 /// has the most connections. Event streams and WebSockets have their own limits and are not counted here.

@@ -1,8 +1,8 @@
 package import NIOCore
 
-/// Decides when alerts begin and end, from surveys that see brief and flapping conditions too.
+/// Decides when alerts begin and end. Its input is surveys, which also report brief and flapping conditions.
 ///
-/// A value without I/O or clock.
+/// This type performs no I/O and reads no clock.
 package struct AlertTracker: Sendable {
     package struct Changes: Sendable {
         /// The alerts that have begun, including those whose severity has risen.

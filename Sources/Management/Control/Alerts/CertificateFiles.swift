@@ -23,7 +23,8 @@ package final class CertificateFiles: Sendable {
         var isReading: Bool = false
     }
 
-    /// A file with more CAs is a public bundle, in which some are always about to expire.
+    /// The most CAs that a private CA file is assumed to have. A file with more is a public bundle, in which some CAs
+    /// are always about to expire.
     private static let privateCAsMax: Int = 10
 
     private let state = Mutex(State())

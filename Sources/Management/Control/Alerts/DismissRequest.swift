@@ -63,7 +63,7 @@ package struct AlertsChangedRequest: ControlRequest {
     package typealias Response = [String: String]
 
     package static func send(from node: StatusCollector) async {
-        // A peer that misses this finds the change in its next survey.
+        // A peer that misses this notification finds the change in its next survey.
         _ = await node.queryPeers(Self(), within: .seconds(1))
     }
 }

@@ -3,7 +3,7 @@ package import NIOCore
 /// Decides when the health message is sent: on a change, at a bounded rate, and at least hourly.
 package struct HealthSchedule: Sendable {
     private static let repeatInterval: TimeAmount = .hours(1)
-    /// After `burst` messages in quick succession, further changes are this far apart.
+    /// The minimum interval between further messages, after `burst` messages have been sent in quick succession.
     private static let sustainedInterval: TimeAmount = .minutes(5)
     private static let burst: Int = 30
 

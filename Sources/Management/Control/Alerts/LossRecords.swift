@@ -1,7 +1,8 @@
 import LocalBroker
 import Support
 
-/// The lost and corrupt data of one node that no operator has dismissed. A value without I/O or clock.
+/// Records of one node's lost and corrupt data that no operator has dismissed. This type performs no I/O and reads no
+/// clock.
 package struct LossRecords: Codable, Equatable, Sendable {
     struct Record: Codable, Equatable, Sendable {
         var kind: String

@@ -3,7 +3,8 @@ import DunlinClusterCore
 import LocalBroker
 import Support
 
-/// What one node knows without asking its peers, and the alerts that follow from it. A value without IO or clock.
+/// The state that one node knows without asking its peers, and the resulting alerts. This type performs no I/O and
+/// reads no clock.
 struct NodeCondition: Sendable {
     /// The time that a link may take to connect, and then to synchronize.
     private static let linkGraceSeconds: Int = 5

@@ -11,7 +11,8 @@ package struct SurveySchedule: Sendable {
     }
 
     private static let quietInterval: TimeAmount = .seconds(10)
-    /// One change is often followed by another, so rounds are more frequent for `busyTime`.
+    /// The interval between rounds for `busyTime` after a change. It is short, because one change is often followed by
+    /// another.
     private static let busyInterval: TimeAmount = .seconds(3)
     private static let busyTime: TimeAmount = .seconds(7)
     private static let surveyInterval: TimeAmount = .minutes(1)

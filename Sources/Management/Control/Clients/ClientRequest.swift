@@ -14,7 +14,7 @@ package struct ClientRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         /// Nil if the node has neither the client nor its session.
         package var client: ClientsRequest.Item?
-        /// nil without a client, and from nodes of older releases.
+        /// Nil if `client` is nil, or if the responding node runs an older release.
         package var details: Details?
 
         package init(client: ClientsRequest.Item?, details: Details? = nil) {

@@ -5,7 +5,8 @@ import LocalBroker
 /// It asks for recent changes and falls back to the differing buckets, followed by the changes made meanwhile. The
 /// records must be merged together: a grant without the earlier restriction of its role would widen access.
 struct DirectoryPull: Sendable {
-    /// Ends a pull from a peer whose directory changes faster than it can be read.
+    /// The maximum number of bucket comparisons, which ends a pull from a peer whose directory changes faster than it
+    /// can be read.
     private static let bucketRoundsMax: Int = 2
     private static let responsesMax: Int = 65_536
 

@@ -3,7 +3,7 @@ import Support
 
 /// Pulls from each peer in a task of its own, so that a peer that hangs does not delay the others.
 actor DirectoryPuller {
-    /// How long a bulk transfer waits for one from another peer, which is likely to bring the same records.
+    /// How long a bulk transfer waits for another peer's bulk transfer, which is likely to bring the same records.
     private static let bulkWaitMax: Duration = .seconds(4)
     /// How often `pullFromAll` checks which members are still reachable.
     private static let membershipInterval: Duration = .milliseconds(250)

@@ -11,8 +11,8 @@ package final class DirectoryService: Sendable {
         var interval: Duration = .seconds(5)
         /// How long a change waits for members that are neither dead nor responding.
         var confirmation: Duration = .seconds(8)
-        /// The timeout for each of the two steps before a receipt: pulling, and then storing and enforcing. Together
-        /// they stay below the request's timeout.
+        /// The timeout for each of the two steps before this node confirms a peer's change: pulling the change, and
+        /// then storing and enforcing it. Both timeouts together are shorter than the request's timeout.
         var receiptStep: Duration = .seconds(1)
         var firstExchange: Duration = .seconds(30)
         /// Replaces `firstExchange` on a node without users or stored records, whose cluster probably has no directory.
@@ -55,7 +55,8 @@ package final class DirectoryService: Sendable {
                 logger: logger,
                 enforce: { (keys: Set<DirectoryKey>) in
                     await broker.directoryDidChange(keys)
-                    // This fails if the tags are full. Peers then learn of the users from their records.
+                    // Adding the tag fails if the node's gossip tags are at their size limit. Peers then learn of the
+                    // users from the replicated records.
                     if broker.directory.read({ $0.userCount > 0 }) { try? await gossip?.addTag(Self.usersTag, "1") }
                 },
                 write: write
@@ -90,7 +91,8 @@ package final class DirectoryService: Sendable {
         self.logger = logger
         self.timer = Task {
             while puller != nil || support.refusal(isBan: true) == nil {
-                // Lost notifications and repaired disks cause no event, so both are handled periodically.
+                // No event reports a lost notification or a repaired disk, so pulls and failed writes are retried
+                // periodically.
                 try await Task.sleep(for: timing.interval)
                 await store.startWriting()
                 await puller?.requestAll()

@@ -14,7 +14,7 @@ package struct DirectorySupport: Codable, Equatable, Sendable {
         self.enforcesUsers = enforcesUsers
     }
 
-    /// Nil if the node supports such a change.
+    /// Returns why this node refuses a change to a ban, or to a user or role; nil if the node supports the change.
     func refusal(isBan: Bool) -> DirectoryRefusal? {
         var missing: [String] = []
         if !isBan, !self.enforcesUsers { missing.append("--users") }

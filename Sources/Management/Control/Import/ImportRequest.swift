@@ -73,7 +73,7 @@ package struct ImportRequest: ControlRequest {
     var base64: String
     var isLast: Bool
     var isDryRun: Bool
-    /// See `ImportMode`.
+    /// Whether the import is authoritative; see `ImportMode`.
     package var isAuthoritative: Bool?
 
     package init(batch: UInt64, offset: Int, bytes: [UInt8], isLast: Bool, isDryRun: Bool) {

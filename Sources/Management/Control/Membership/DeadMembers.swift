@@ -1,6 +1,6 @@
 import DunlinClusterCore
 
-/// How release 0.5.0 asks its peers for absent members.
+/// The request with which a node of release 0.5.0 asks its peers for their absent members.
 package struct DeadMembers: ControlRequest {
     package static let command: String = "dead-members"
 

@@ -33,7 +33,7 @@ package struct MembersRequest: ControlRequest {
         package var tags: [String: String]
         /// The node that has taken the place of this absent member.
         package var replacedBy: String?
-        /// True if its persistent sessions are on no running node, and otherwise nil.
+        /// True if no running node has this member's persistent sessions; otherwise nil.
         package var sessionsMissing: Bool?
 
         package enum CodingKeys: String, CodingKey {

@@ -27,7 +27,7 @@ package struct ClusterTraceRequest: ControlRequest {
     package func respond(on status: StatusCollector) async throws -> Response {
         var own = TraceRequest(id: self.id)
         own.afterByNode = self.after
-        // Earlier releases have no `afterByNode`, and return all that they have kept.
+        // Earlier releases ignore `afterByNode`, and return all the packets that they have recorded.
         let (peers, missing) = await status.queryPeers(own)
         var response = Response(next: self.after ?? [:], warnings: missing.map(\.explanation))
         for (node, part) in peers + [(status.identity.name, try await own.respond(on: status))] {

@@ -5,8 +5,8 @@ package struct HistoryRequest: ControlRequest {
     package static let command: String = "history"
 
     package struct Response: Codable, Sendable {
-        /// Oldest first. Each holds the time integrals of the values of `StatusHistory`, followed by the number of seconds
-        /// recorded, or is empty.
+        /// The points, oldest first. A point is either empty, or holds the time integrals of the values of
+        /// `StatusHistory` followed by the number of seconds recorded.
         package var points: [[Double]]
         /// The current values.
         package var totals: [String: Int]

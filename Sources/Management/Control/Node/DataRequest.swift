@@ -31,7 +31,7 @@ extension DataRequest.Response {
         self.place = self.directory.flatMap(Self.place(of:))
     }
 
-    /// The directory, if this process sees it too.
+    /// Returns the node's data directory, after checking that this process sees the same directory at that path.
     package func found() throws(ControlFailure) -> String {
         guard let directory = self.directory else {
             throw ControlFailure("\(self.node) has no data directory: it was started without --data")

@@ -19,8 +19,8 @@ package struct IdentityRequest: ControlRequest {
             self.data = data
         }
 
-        /// Whether this node must exit before a node with these settings starts, as in a restart. A different node on
-        /// the same host need not exit, even if both are named after the host.
+        /// Whether the responding node must exit before a node with the given name and data directory starts, as in a
+        /// restart. A different node on the same host need not exit, even if both are named after the host.
         package func precedes(name: String, isNameGiven: Bool, data: String?) -> Bool {
             if data != nil, self.data == data { return true }
             // Earlier releases do not report their data directory. Such a node is probably being upgraded.

@@ -1,4 +1,4 @@
-/// Tracks what a node still has to tell each peer about a changing list. A value without I/O or clock.
+/// Tracks which changes to a list a node still has to send to each peer. This type performs no I/O and reads no clock.
 ///
 /// After `restart`, a peer gets the whole list and then only changes, in pages. Changes to the same key are combined
 /// until they are taken, so a backlog has at most one entry for each key. Pages are not kept: if one may have been lost,
@@ -40,7 +40,7 @@ package struct PeerChangeFeed<Key: Hashable & Sendable, Value: Sendable>: Sendab
         for peer in Array(self.backlogs.keys) { self.backlogs[peer]?.needsPage = true }
     }
 
-    /// The peer needs the whole list, because its link is new or a page may have been lost.
+    /// Queues the whole list for a peer. Call this when the peer's link is new or a page may have been lost.
     ///
     /// - Parameter extra: entries to send as well. They take precedence over those in the list.
     package mutating func restart(for peer: String, adding extra: [(Key, Value)] = []) {
@@ -48,7 +48,7 @@ package struct PeerChangeFeed<Key: Hashable & Sendable, Value: Sendable>: Sendab
         self.backlogs[peer] = Backlog(changes: all.mapValues { Optional($0) })
     }
 
-    /// The peer gets no pages until `restart`.
+    /// Stops producing pages for a peer until `restart` is called.
     package mutating func suspend(for peer: String) { self.backlogs[peer] = nil }
 
     /// Removes the next page of each peer that needs one, in the order of the peers' names.

@@ -9,7 +9,7 @@ package struct DeleteSessionRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         package var sessions: Int = 0
         package var messages: Int = 0
-        /// The nodes that did not respond, and may have more.
+        /// The nodes that did not respond, and may hold further sessions or messages.
         package var nodes: [UnavailableNode] = []
     }
 

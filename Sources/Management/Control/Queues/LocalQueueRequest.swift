@@ -86,8 +86,8 @@ package struct LocalQueueRequest: ControlRequest {
             case .part(let part): return part
             case .missing where QueueScan.isGroup(scan.queue): return QueueScan.Part()
             case .missing: throw Self.sessionHasLeft
-            // A busy queue is polled. It does not announce the end of a read or migration, because every delivery would
-            // then have to check for waiters.
+            // A busy queue is polled. The queue does not signal the end of a read or migration, because every delivery
+            // would then have to check for waiters.
             case .busy: try await Task.sleep(for: .milliseconds(5))
             }
         }

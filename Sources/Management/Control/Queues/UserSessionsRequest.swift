@@ -23,7 +23,7 @@ package struct UserSessionsRequest: ControlRequest {
         var response = Response(nodes: missing)
         for (node, var page) in peers + [own] {
             while true {
-                // The search also finds names that merely contain this one.
+                // The search also finds user names that merely contain the requested name.
                 for item in page.items where item.user == self.user {
                     response.sessions += 1
                     response.messages += item.queuedMessages

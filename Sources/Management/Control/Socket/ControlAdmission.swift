@@ -66,7 +66,7 @@ package final class ControlAdmission: Sendable {
     }
 }
 
-/// Linux' `struct ucred`, which some C libraries declare only on request.
+/// Linux's `struct ucred`, which some C libraries declare only if a feature macro is defined.
 private struct PeerCredentials: Sendable {
     var processID: Int32 = 0
     var userID: UInt32 = 0

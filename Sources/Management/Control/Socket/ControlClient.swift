@@ -48,7 +48,8 @@ package struct ControlClient {
         do {
             let message = ControlMessage.Request(command: type(of: request).command, body: request)
             let encoded: [UInt8] = try ControlMessage.encode(message)
-            // The node would close the connection, which looks like a lack of permission.
+            // The node closes the connection on an oversized request, which the user would mistake for a permission
+            // error.
             guard encoded.count <= ControlMessage.requestBytesMax else {
                 throw ControlFailure("it is larger than \(ControlMessage.requestBytesMax) bytes")
             }

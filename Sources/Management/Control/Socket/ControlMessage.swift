@@ -54,7 +54,7 @@ package enum ControlMessage {
         let encoder: JSONEncoder = JSONEncoder()
         // Escaped slashes could push a page of base64 over the size limit.
         encoder.outputFormatting = .withoutEscapingSlashes
-        // Without `prettyPrinted` there is no other line end.
+        // Without `prettyPrinted`, the JSON contains no newline, so the appended one ends the message.
         return Array(try encoder.encode(message)) + [Self.lineEnd]
     }
 }
@@ -74,8 +74,8 @@ extension ControlRequest {
         (try? ControlMessage.encode(ControlMessage.Request(command: Self.command, body: self))) ?? []
     }
 
-    /// Whether a node's error says that it does not know this command. The protocol has no error codes, so this matches
-    /// the words that all releases share.
+    /// Whether an error from a node says that the node does not know this command. The protocol has no error codes, so
+    /// this method matches the wording that all releases share.
     package static func isUnsupported(error: String?) -> Bool {
         error?.hasSuffix("the command '\(Self.command)'") == true
     }

@@ -54,7 +54,8 @@ package struct ReplicasSection: StatusSection {
     /// The messages acknowledged while no replica was in sync. `aloneSeconds` is the total time in that state.
     package var unsafeMessages: UInt64
     package var aloneSeconds: UInt64
-    /// Messages for unreachable nodes' persistent sessions that exist only in this node's memory. Earlier releases omit it.
+    /// The number of messages for unreachable nodes' persistent sessions that exist only in this node's memory. Earlier
+    /// releases omit this field.
     package var unsafeBacklog: Int?
     /// Messages acknowledged while only some of the configured replicas were in sync. Earlier releases omit it.
     package var underReplicated: UInt64?

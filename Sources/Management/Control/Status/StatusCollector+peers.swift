@@ -12,7 +12,7 @@ extension StatusCollector {
         PeerResult<Request>.split(await self.cluster?.send(request, within: timeout) ?? [])
     }
 
-    /// - Throws: the peer's error, or that it did not respond.
+    /// - Throws: the peer's error, or an error that says that the peer did not respond.
     package func send<Request: ControlRequest>(
         _ request: Request,
         ofPeer node: String,

@@ -1,7 +1,8 @@
 package import LocalBroker
 package import NIOCore
 
-/// What a node's partners have told it about the virtual address. A value without I/O or clock.
+/// The state that a node's partners have reported about the virtual address. This type performs no I/O and reads no
+/// clock.
 package struct PartnerConnections: Sendable {
     private struct Partner {
         var isHeld: Bool = false
@@ -9,7 +10,7 @@ package struct PartnerConnections: Sendable {
     }
 
     /// How long a closed connection stays listed. A host that has lost the address closes its connections, but can no
-    /// longer tell their clients.
+    /// longer notify the clients of these connections.
     private static let lingerTime: TimeAmount = .seconds(30)
     private static let lingeringMax: Int = 100_000
 

@@ -1,7 +1,8 @@
 package import LocalBroker
 import Support
 
-/// Which clients have returned after a switchover. `node switchover --json` prints it. A value without I/O or clock.
+/// Records which clients have reconnected after a switchover. `node switchover --json` prints this report. This type
+/// performs no I/O and reads no clock.
 package struct SwitchoverReport: Encodable, Sendable {
     package enum State: String, Encodable, Sendable {
         case returned, missing

@@ -50,7 +50,7 @@ package struct StaleConnectionsRequest: ControlRequest {
 /// Asks for one page of the clients that are connected to the virtual address.
 package struct VirtualClientsRequest: ControlRequest {
     package static let command: String = "virtual-clients"
-    /// A response with this many clients fits the limit for peers.
+    /// The number of clients per page, chosen so that a response fits the size limit for responses to peers.
     package static let pageSize: Int = 500
 
     package struct Response: Codable, Sendable {

@@ -48,7 +48,8 @@ package struct VirtualAddressSection: StatusSection {
         return self.isKeepalivedRunning ? nil : "keepalived is not running there"
     }
 
-    /// Among linked nodes, the one whose name sorts first reports the alerts that concern them all.
+    /// Returns a node's alerts about the virtual address. Alerts that concern all linked nodes are reported only by the
+    /// node whose name sorts first.
     func alerts(of node: String, partners: [String]) -> [Alert] {
         var alerts: [Alert] = []
         func report(_ kind: Alert.Kind, _ severity: Alert.Severity, _ message: String, _ advice: String) {

@@ -36,7 +36,7 @@ struct BackupLocation {
     ///   because a node that shares it could then store nothing.
     func requireRoom(for bytes: Int) throws {
         var status = statvfs()
-        // If the free space is unknown, the backup fails later if it runs out.
+        // If the free space is unknown, the backup proceeds, and fails later if the disk fills up.
         guard statvfs(self.draft, &status) == 0 else { return }
         let (free, isHuge) = UInt64(status.f_bavail).multipliedReportingOverflow(by: UInt64(status.f_frsize))
         guard !isHuge, free < bytes else { return }

@@ -35,7 +35,7 @@ package struct DataBackup: Sendable, Equatable {
     ///   - directory: the data directory.
     ///   - path: the location of the backup, which must not exist yet.
     ///   - keepsRetained: whether to include the retained messages.
-    /// - Throws: `BackupError`. Then there is no copy, and nothing else has changed.
+    /// - Throws: `BackupError`. After an error, no backup exists and nothing else has changed.
     package static func make(of directory: String, at path: String, keepsRetained: Bool) throws -> DataBackup {
         let database = "\(directory)/\(Self.database)"
         guard access(database, F_OK) == 0 else {

@@ -141,7 +141,7 @@ struct ChangeLog: Sendable {
         self.commits = commits
         self.isSynced = isSynced
         self.policy.onCommitted(capacity: capacity, isSynced: isSynced)
-        // The end marker only serves to let the next start notice if the database has lost this commit.
+        // The end marker is written only so that the next start can detect that the database has lost this commit.
         if capacity > 0 { try? self.file?.write(self.encode([]), at: 0) }
         guard isEnding else { return }
         self.file = nil
@@ -193,7 +193,7 @@ struct ChangeLog: Sendable {
         try? self.commit([], isDurable: true, keepsLogging: false, database)
     }
 
-    /// Releases the file, if it could not be retired.
+    /// Syncs and closes the log file if `retire` could not remove it.
     mutating func close() {
         try? self.file?.sync()
         self.file = nil

@@ -30,8 +30,8 @@ struct ChangeLogPolicy: Sendable {
     /// Each unapplied key may change a database page, and all of these pages must fit into the disk reserve.
     private var keysMax: Int { self.capacity / 256 }
 
-    /// Whether to read `ChangeOverlay.Bounds` now. That waits for a few appends, because it does not pay off if a large
-    /// write ends the generation soon.
+    /// Whether to read `ChangeOverlay.Bounds` now. The bounds are read only after a few appends, because reading them
+    /// is wasted if a large write ends the generation soon.
     var shouldReadBounds: Bool { self.appends == 4 }
 
     var isCheckpointDueForReads: Bool { self.capacity > 0 && self.scanned > Self.scannedMax }

@@ -45,7 +45,8 @@ enum ChangeLogTable {
         try Self.generation(of: database) != 0 && database.integer("SELECT is_partly_applied FROM change_log") == 1
     }
 
-    /// A bound that cannot be read stays unlimited, which is always safe.
+    /// Reads the upper bounds of the message numbers in the tables. A bound that cannot be read stays unlimited, which
+    /// is always safe.
     static func bounds(of database: Database) -> ChangeOverlay.Bounds {
         var bounds: ChangeOverlay.Bounds = ChangeOverlay.Bounds()
         try? database.forEachRow("SELECT max(number) FROM message") { bounds.messages = $0.integer(0) ?? Int64.min }

@@ -163,7 +163,8 @@ struct ChangeOverlay: Sendable {
         return found
     }
 
-    /// A key is in both lists only if the table has a retained message with a higher stamp, so the row wins.
+    /// Merges table rows with the overlay's values. A key is in both lists only if the table has a retained message
+    /// with a higher stamp, so the table's row wins.
     private static func merge(_ rows: [StoredValue], _ added: [(key: RowKey, value: StoredValue)]) -> [StoredValue] {
         guard !added.isEmpty else { return rows }
         var merged: [StoredValue] = []

@@ -25,7 +25,7 @@ enum CorruptDatabase {
         return Self.draft(path)
     }
 
-    /// Renames the complete draft.
+    /// Renames the complete draft to the path of the replacement database.
     static func makeReplacement(of path: String) throws {
         guard access(Self.draft(path) + "-wal", F_OK) != 0 else {
             throw StorageError.failed(reason: "the write-ahead log of the new database was not checkpointed")

@@ -9,7 +9,8 @@ enum DatabaseCheck {
     /// - Returns: whether all rows have been verified.
     /// - Throws: `DatabaseError`, of kind `corrupt` if corruption is found.
     static func runAtStartup(on database: Database, within time: Duration) throws -> Bool {
-        // No row checksum covers these columns, so a corrupt name would otherwise show only when every write fails.
+        // No row checksum covers these columns, so without this query a corrupt column name would be noticed only when
+        // writes fail.
         if try database.hasChecksums {
             _ = try database.integer("SELECT generation, is_partly_applied, commits, lacks_checksums FROM change_log")
         }

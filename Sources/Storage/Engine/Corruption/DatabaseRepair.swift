@@ -133,7 +133,7 @@ struct DatabaseRepair: Sendable {
         var (generation, commits): (UInt64, UInt64) = (0, 1)
         // If the corrupt database cannot be opened, no rows are salvaged from it.
         if let source: Database = try? Database(path: self.path) {
-            // With this, SQLite reads a file that is shorter than its header says, and ignores errors in the schema.
+            // This pragma makes SQLite ignore schema errors and read a file that is shorter than its header says.
             try? source.execute(sql: "PRAGMA writable_schema = ON")
             for table in tables {
                 var salvage = TableSalvage(table, from: source, to: target)

@@ -128,7 +128,7 @@ struct TableSalvage {
 
     // MARK: Keys
 
-    /// Keys on one side of a key, each about twice as far from it as the one before.
+    /// Returns keys on one side of `key`, at distances that roughly double from each key to the next.
     private static func keys(near key: Key, sign: Int) -> [Key] {
         key.indices.reversed().flatMap { (column: Int) -> [Key] in
             Self.values(near: key[column], sign: sign).map { Array(key[..<column]) + [$0] + key[(column + 1)...] }

@@ -26,7 +26,7 @@ final class DatabaseLog: Sendable {
         var lastCheckpoint: ContinuousClock.Instant = .now
     }
 
-    /// SQLite's own default.
+    /// The largest number of pages between checkpoints. The value is SQLite's own default.
     private static let pagesMax = 1000
     /// A write after this interval triggers a checkpoint. With few writes, the log would otherwise grow for hours, and
     /// one corrupt page would hide all later ones.
@@ -115,8 +115,8 @@ final class DatabaseLog: Sendable {
 
     // MARK: Detecting a missing log
 
-    /// Whether a database has no log although it was in use. That is often normal. Must be called before the database
-    /// is opened.
+    /// Whether a database in WAL mode has no log file. A missing log is often normal; see `isNeeded`. Must be called
+    /// before the database is opened.
     static func isMissing(of path: String) -> Bool {
         // An empty log is left by an attempt to open the database without room.
         guard FileCopy.size(of: path + "-wal") == 0, let file = fopen(path, "r") else { return false }

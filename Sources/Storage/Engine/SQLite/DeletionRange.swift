@@ -1,6 +1,6 @@
 /// Deletions of one shard's consecutive messages, or of a session's deliveries of them.
 ///
-/// A draining queue produces long ranges. One statement for each saves a tree search per row.
+/// A draining queue produces long ranges. Deleting a whole range with one statement saves a tree search per row.
 struct DeletionRange {
     /// The low six bits of a message number identify its shard.
     private static let step: Int64 = 64

@@ -84,7 +84,8 @@ package final class DirectoryLock: Sendable {
     ///
     /// - Throws: `StorageError` if the directory cannot be used.
     package static func check(_ directory: String) throws(StorageError) -> Use {
-        // The dot ensures that the path is a directory. A node can start even if the disk is temporarily unwritable.
+        // Appending "/." makes the check fail unless the path is a directory. A node can start even if the disk is
+        // temporarily unwritable.
         if access(directory + "/.", R_OK | W_OK | X_OK) != 0, WriteObstacle(errno) == nil {
             let number = errno
             guard number == ENOENT, access(Self.parent(of: directory), W_OK | X_OK) == 0 else {

@@ -141,7 +141,8 @@ final class DiskReserve: Sendable {
         _ = truncate(self.path, 0)
     }
 
-    /// If allocation fails, `DiskSpace.writable` leaves the missing amount free instead.
+    /// Allocates space for the reserve file. If that fails, `DiskSpace.writable` leaves the missing amount free
+    /// instead.
     private func allocate(_ bytes: Int) {
         #if os(Linux)
         let file = open(self.path, O_RDWR | O_CREAT | O_CLOEXEC, 0o640)

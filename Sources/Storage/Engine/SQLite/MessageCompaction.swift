@@ -1,7 +1,7 @@
 /// Packs the remaining messages of a shrinking database into fewer pages, if its volume is short of space.
 ///
-/// Messages for different sessions share pages, and SQLite frees none of them until most sessions are gone. Without this, a
-/// failover would need space for the queues twice.
+/// Messages for different sessions share pages, and SQLite frees none of these pages until most sessions are gone.
+/// Without compaction, a failover would need space for the queues twice.
 struct MessageCompaction: Sendable {
     private static let bytesPerTransaction: Int = 256 << 10
     private static let messagesPerTransaction: Int = 4_096
@@ -10,7 +10,8 @@ struct MessageCompaction: Sendable {
     private var baseline: (bytes: Int, count: Int)?
     private var deletedCount: Int = 0
 
-    /// Call it after a commit, outside a transaction. After a failure, the next call starts again.
+    /// Compacts the messages if necessary. Must be called after a commit, outside a transaction. After a failure, the
+    /// next call starts again.
     ///
     /// - Parameter afterStep: returns the freed pages to the volume.
     mutating func run(

@@ -23,8 +23,8 @@ enum SQLiteBackup {
         var isCopied: Bool = false
         // Another attempt is needed only if the node has just finished applying its change log on a full disk.
         while !isCopied {
-            // The log is read before the snapshot, so its records either continue the snapshot or are all contained in
-            // it.
+            // The change log is read before the snapshot is taken, so its records either continue the snapshot or are
+            // all contained in the snapshot.
             changeLog = try readChangeLog()
             // All steps share one read transaction, so that they see the same state. Otherwise the backup would restart
             // after each concurrent write. Writers do not wait for this transaction.

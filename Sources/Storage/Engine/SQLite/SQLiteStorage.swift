@@ -34,9 +34,9 @@ public final class SQLiteStorage: Storage {
     public let damage: Damage?
     /// The name of the missing log file, if the database was copied from a running node without it.
     package let missingLog: String?
-    /// The change log lacked its end, as after a power failure.
+    /// Whether the change log lacked its end marker at startup, as happens after a power failure.
     package let hadIncompleteLog: Bool
-    /// The directory had been used, but had no database.
+    /// Whether the directory had been used before but contained no database when it was opened.
     package let wasMissing: Bool
     /// Whether the check at startup has covered every row.
     package let isVerified: Bool
@@ -253,7 +253,7 @@ public final class SQLiteStorage: Storage {
         let task: Task<Void, any Error> = Task.detached { [weak self] in
             var schedule = ScrubSchedule()
             while self != nil {
-                // Nothing announces the decay of a medium, so it is checked periodically.
+                // No event reports that a storage medium has decayed, so the medium is checked periodically.
                 try await Task.sleep(for: schedule.pause)
                 let start: ContinuousClock.Instant = .now
                 try await self?.scrub(onDecay: onDecay)

@@ -60,7 +60,7 @@ struct DirectoryImporter {
         )
     }
 
-    /// - Returns: the roles that do not have the file's rules afterwards.
+    /// - Returns: the roles whose rules differ from those in the file after the import.
     private mutating func importRoles(_ roles: [DirectoryImport.Role]) throws -> Set<UserName> {
         var unusable: Set<UserName> = []
         var valid: [DirectoryImport.Role] = []

@@ -22,7 +22,7 @@ struct DynamicSecurityConversion {
     /// Positions in `roles` by the name in the file.
     private var positions: [UserName: Int] = [:]
     private var takenNames: Set<UserName> = [UserName(Self.defaultRole), UserName(Self.anonymousRole)]
-    /// The names to grant for each combination of positions.
+    /// The role names to grant for each combination of indices into `roles`.
     private var grants: [[Int]: [String]] = [:]
     /// The role, if one is needed, for each pair of a subscribing and a receiving role.
     private var pairs: [[Int]: String?] = [:]
@@ -242,7 +242,8 @@ struct DynamicSecurityConversion {
         return names
     }
 
-    /// The role for topics that one role may subscribe to and only the other may receive.
+    /// Returns a role that grants the topics to which the `subscribing` role may subscribe, but which only the
+    /// `receiving` role may receive.
     private mutating func pairRole(subscribing: Int, receiving: Int) throws(ImportFailure) -> String? {
         if let known = self.pairs[[subscribing, receiving]] { return known }
         let first: Role = self.roles[subscribing]

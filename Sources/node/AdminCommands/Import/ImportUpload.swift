@@ -10,7 +10,7 @@ import Glibc
 import Darwin
 #endif
 
-/// What the commands that import messages have in common.
+/// The options shared by the commands that import messages.
 struct ImportOptions: ParsableArguments {
     private static let fileBytesMax: Int = 2 << 30
 
@@ -82,7 +82,7 @@ struct ImportUpload {
         self.pending += count
     }
 
-    /// Returns when the node has stored all that was added.
+    /// Sends the current batch, and returns when the node has stored it.
     mutating func flush() throws {
         let number = UInt64.random(in: 0..<(1 << 53))
         var offset: Int = 0

@@ -50,7 +50,7 @@ struct ImportedFilter: Hashable {
         return result.isValid ? result : ImportedFilter("#")
     }
 
-    /// The part below `root` of a filter that starts with a wildcard.
+    /// Restricts a filter that starts with a wildcard to the topics whose first level is `root`.
     func rooted(at root: Level) -> ImportedFilter {
         ImportedFilter(levels: [root] + self.levels.dropFirst(self.levels[0] == Self.hash ? 0 : 1))
     }

@@ -29,7 +29,8 @@ extension ImportedPermissions {
         }
     }
 
-    /// Converts rules of which the first match decides. A denial remains only if it excludes a part of a later permission.
+    /// Converts an ordered list of rules in which the first match decides. A denial is kept only if it excludes part of
+    /// a later permission.
     init(firstMatchOf entries: [DynamicSecurityRules.Entry]) {
         let receive: [Permission] = Self.permissions(entries.filter { $0.kind == .receive })
         var read: [Permission] = []

@@ -4,7 +4,7 @@ import NIOCore
 import Protocol
 import Support
 
-/// What there is to import from a mosquitto database: the retained messages and sessions that have not expired.
+/// The importable content of a mosquitto database: the retained messages and sessions that have not expired.
 struct MosquittoContent {
     /// A message in a session, without its content.
     struct Delivery {
@@ -133,8 +133,8 @@ struct MosquittoContent {
         for index in self.sessions.indices {
             if self.sessions[index].isBridge { try self.assignBacklog(index) } else { try self.putInFlightFirst(index) }
         }
-        // Empty sessions are dropped. mosquitto does not save shared subscriptions, so a share group's member that
-        // found its session present might not subscribe again.
+        // Empty sessions are dropped. mosquitto does not save shared subscriptions, so a member of a share group might
+        // not subscribe again if CONNACK reported that its session is present.
         self.emptySessions = self.sessions.count { $0.isEmpty && !$0.isBridge }
         self.sessions.removeAll(where: \.isEmpty)
         for id in Set(database.messages.keys).subtracting(database.retained + database.entries.map(\.message)) {
@@ -193,7 +193,8 @@ struct MosquittoContent {
         var ids: [UInt64] = []
         for delivery in deliveries { ids.append(try self.database.message(at: delivery.offset).id) }
         func spread(_ ids: [UInt64]) -> UInt64 { (ids.max() ?? 0) - (ids.min() ?? 0) }
-        // The file has the byte order of mosquitto's machine, which is the order in which the IDs are closer together.
+        // The file has the byte order of mosquitto's machine. That is assumed to be the order that gives the IDs the
+        // smaller range.
         if spread(ids.map(\.byteSwapped)) <= spread(ids) { ids = ids.map(\.byteSwapped) }
         return zip(ids, deliveries).sorted { $0.0 < $1.0 }.map(\.1)
     }

@@ -29,7 +29,7 @@ package final class RawSocket {
         // not block other packets.
         self.set(SOL_SOCKET, SO_SNDBUFFORCE, to: 64 << 20)
         #endif
-        // VRRP requires this value.
+        // VRRP requires a TTL of 255.
         self.set(CInt(IPPROTO_IP), IP_TTL, to: 255)
         guard Self.withAddress(source, { Int(bind(descriptor, $0, $1)) }) == 0 else { throw .last }
     }

@@ -102,7 +102,7 @@ package final class HTTPAuthService: AuthenticationService, TopicService {
         switch await self.superusers?.decide(HTTPAuthFormat.superuserBody(userName: request.userName)) {
         case .allowed?: return .accepted(client, topics: nil)
         case .denied?, nil: return .accepted(client, topics: self)
-        // A superuser that was admitted as an ordinary user would have its messages denied.
+        // The login fails, because a superuser that was admitted as an ordinary user would have its messages denied.
         case .unavailable(let reason)?: return .unavailable(reason)
         }
     }

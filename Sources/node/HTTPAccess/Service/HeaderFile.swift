@@ -21,7 +21,8 @@ final class HeaderFile: Sendable {
     /// Reads the file again, blocking the thread. An invalid file leaves the headers unchanged.
     func reload() throws(AccessFileError) {
         let headers: [HTTPHeader] = try Self.parse(FileContents.readText(self.path, bytesMax: 64 * 1024))
-        // A file is empty while it is being rewritten. Without its token, the service would deny every message.
+        // A file is briefly empty while it is being rewritten. Without the token from the file, the service would deny
+        // every message.
         if headers.isEmpty, !self.headers.isEmpty { throw AccessFileError("the file contains no headers") }
         self.content.withLock { $0 = headers }
     }

@@ -1,4 +1,4 @@
-/// Decides when requests are sent to one URL. A value without I/O or clock.
+/// Decides when requests are sent to one URL. This type performs no I/O and reads no clock.
 ///
 /// A service works on a request even after its sender has given up. Requests therefore queue here, and the number in
 /// flight is limited to what the service can answer well within the timeout.

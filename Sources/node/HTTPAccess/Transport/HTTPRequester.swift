@@ -33,7 +33,8 @@ package final class HTTPRequester: HTTPRequesting {
         configuration.httpVersion = .http1Only
         configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = Self.connectionsMax
         configuration.connectionPool.idleTimeout = .seconds(30)
-        // The backoff would delay both the refusal of clients and the recovery after an outage.
+        // Connections are not retried, because the backoff would delay both refusing clients and recovering after an
+        // outage.
         configuration.connectionPool.retryConnectionEstablishment = false
         if url.isEncrypted {
             // Despite its name, this hook runs in every build, between the handshake and the first request.

@@ -19,7 +19,7 @@ struct MosquittoConfiguration {
     private(set) var listeners: [Section] = []
     /// The bridges' sections. Each begins with its `connection` line.
     private(set) var bridges: [Section] = []
-    /// No line opens a listener, so mosquitto serves its own host only.
+    /// Whether no line opens a listener, in which case mosquitto accepts only local clients.
     let isLocalOnly: Bool
     /// Nil if no listener uses a plugin that can be converted.
     private(set) var accessPlugin: MosquittoAccessPlugin?
@@ -37,7 +37,8 @@ struct MosquittoConfiguration {
             let option = MosquittoOption(MosquittoOption.renamed[line.option] ?? line.option)
             let (ownScope, note) = Self.classify(line, option)
             if let note, !line.usesAccessPlugin { self.notes.append((line, note)) }
-            // Even a `connection` without a name ends the previous bridge, which must not get its topics.
+            // Even a `connection` line without a name ends the previous bridge, so that the following topics are not
+            // added to that bridge.
             if line.option == "connection" { currentBridge[line.path] = nil }
             guard let scope: MosquittoOption.Scope = line.pluginScope ?? ownScope else { continue }
             line.option = MosquittoOption.renamed[line.option] ?? line.option

@@ -8,9 +8,9 @@ struct MosquittoLine: Equatable {
     var option: String
     /// The rest of the line. Paths and other texts may have spaces.
     var value: String
-    /// Where the plugin applies, if the line stands for one that is converted.
+    /// The scope of the converted plugin that this line represents; nil for an ordinary line.
     var pluginScope: MosquittoOption.Scope?
-    /// The line applies the `MosquittoAccessPlugin` that is converted.
+    /// Whether this line applies the converted `MosquittoAccessPlugin` to listeners.
     var usesAccessPlugin: Bool = false
 
     /// The words of the value, up to a comment. Numbers and switches end at a space, so a comment may follow them.
@@ -19,7 +19,7 @@ struct MosquittoLine: Equatable {
     }
     var word: String { self.words.first ?? "" }
     var isOn: Bool? { ["true": true, "1": true, "false": false, "0": false][self.word] }
-    /// Nil for 0 and -1, which mean no limit.
+    /// The value as a positive limit; nil for 0 and -1, which mean no limit.
     var limit: String? { Int(self.word).flatMap { $0 > 0 ? "\($0)" : nil } }
     var source: SettingEntry.Source { .file(self.path, line: self.number) }
 }

@@ -4,7 +4,7 @@ import Support
 enum MosquittoNotes {
     private static let noteBytesMax: Int = 600
     private static let totalBytesMax: Int = 32 * 1024
-    /// A bridge with hundreds of topics must not crowd out the other notes.
+    /// The limit for similar notes, so that a bridge with hundreds of topics does not crowd out the other notes.
     private static let repeatsMax: Int = 20
 
     /// The notes in the order of the lines, without duplicates, followed by the problems of the generated settings.

@@ -26,7 +26,8 @@ struct MosquittoTranslation {
     /// The names of the bridges, by the client IDs of their local sessions in mosquitto.
     private(set) var bridgeNames: [String: String] = [:]
 
-    /// - Parameter isImported: the caller imports the data, so no note asks for that.
+    /// - Parameter isImported: whether the caller imports the data itself, so that no note tells the operator to import
+    ///   it.
     /// - Throws: `MosquittoFiles.Failure` if the file is unreadable or is not a mosquitto configuration.
     init(_ path: String, _ files: MosquittoFiles, hostName: String, isImported: Bool = false) throws {
         let lines = try files.lines(of: path)
@@ -255,7 +256,7 @@ struct MosquittoTranslation {
     }
 
     private static let packetBytesMax = 268_435_455
-    /// Room for topic and properties beside a payload.
+    /// The bytes allowed for a packet's topic and properties, in addition to its payload.
     private static let headerBytes = 1024
 
     private mutating func translatePacketSize() {
@@ -278,7 +279,7 @@ struct MosquittoTranslation {
         )
     }
 
-    /// The seconds of a time such as `14d`.
+    /// Converts a duration such as `14d` to seconds.
     private static func seconds(_ text: String) -> String? {
         let day = 86_400
         let units: [Character: Int] = ["s": 1, "h": 3600, "d": day, "w": 7 * day, "m": 30 * day, "y": 365 * day]

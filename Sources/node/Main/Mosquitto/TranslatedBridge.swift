@@ -170,7 +170,7 @@ struct TranslatedBridge {
     }
 
     private mutating func translateRestarts() {
-        // The value is either a constant pause, or the base and the cap of a growing one.
+        // The value is either a constant retry delay, or the initial and maximum delays of a backoff.
         let pauses: [Int] = self.section["restart_timeout"]?.words.prefix(2).compactMap { Int($0) } ?? []
         self.configuration.maximumRetrySeconds = max(pauses.max() ?? Self.defaultRetrySeconds, 1)
         if let type: String = self.section["start_type"]?.word, type != "automatic" {

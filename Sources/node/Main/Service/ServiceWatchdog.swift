@@ -10,8 +10,8 @@ import Foundation
 
 /// Feeds systemd's watchdog for as long as the event loops respond, so that it restarts a node that hangs.
 ///
-/// It depends on neither the disk nor the tasks of the process, and watches no loop while the node starts or stops. A node
-/// that restarts itself to repair its database is thus not interrupted.
+/// The watchdog depends on neither the disk nor the tasks of the process, and watches no loop while the node starts or
+/// stops. A node that restarts itself to repair its database is therefore not interrupted.
 final class ServiceWatchdog: Sendable {
     private struct State {
         var loops: [any EventLoop] = []

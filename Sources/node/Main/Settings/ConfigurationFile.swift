@@ -15,9 +15,11 @@ struct ConfigurationFile {
     /// How many nodes of a file are read, and how deep they may be nested. Repeated aliases count each time.
     private static let nodesMax = 10_000
     private static let depthMax = 16
-    /// A suggestion compares the key with every setting, so only the first errors of a file get one.
+    /// The number of errors in a file that get a spelling suggestion. It is limited, because a suggestion compares the
+    /// key with every setting.
     static let suggestionsMax: Int = 20
-    /// How much text of keys and values is read, as aliases can repeat a long one.
+    /// The maximum total size of the keys and values that are read. A limit is needed because aliases can repeat a long
+    /// text.
     private static let textBytesMax = 2 * Self.bytesMax
     /// The maximum number of list items in a file, because the argument parser's time grows quadratically with their
     /// number.

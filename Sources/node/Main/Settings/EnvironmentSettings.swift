@@ -8,7 +8,7 @@ enum EnvironmentSettings {
     }
 
     /// Reads the variables that begin with `DUNLIN_`. Lists are separated by commas or spaces. An empty variable counts
-    /// as not set, as compose files leave out a variable in this way.
+    /// as unset, because Compose files use an empty value to omit a variable.
     static func read(_ environment: [String: String], _ catalogue: SettingCatalogue) -> SettingLayer {
         var layer = SettingLayer()
         let keys = Dictionary(uniqueKeysWithValues: catalogue.settings.map { (Self.variable($0.key), $0.key) })

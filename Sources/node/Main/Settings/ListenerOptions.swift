@@ -4,7 +4,7 @@ import Dunlin
 /// The settings of a listener for MQTT clients.
 struct ListenerSettings {
     var name: String
-    /// nil for the default of listeners that need a certificate: on if there is one, else off.
+    /// The port; nil for the default of a TLS listener, which is enabled only if there is a certificate.
     var port: Port?
     var transport: ListedListener.Transport
     var bind: BindAddress?

@@ -16,7 +16,7 @@ struct SettingCatalogue {
         var kind: Kind
         /// The value as text; nil if there is none.
         var text: String?
-        /// Describes valid values; nil if that is only known after an error.
+        /// A description of the valid values; nil if the description is available only from a parsing error.
         var valid: String?
         /// The type that declares the setting and parses its values.
         var parser: any ParsableArguments.Type = NodeOptions.self
@@ -102,7 +102,7 @@ struct SettingCatalogue {
         return best.key
     }
 
-    /// How many characters must be inserted, removed or replaced to turn one into the other (Levenshtein).
+    /// The Levenshtein distance: how many characters must be inserted, removed or replaced to turn `left` into `right`.
     private static func distance(_ left: String, _ right: String) -> Int {
         let right = Array(right)
         var row = Array(0...right.count)

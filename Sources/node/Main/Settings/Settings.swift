@@ -5,8 +5,9 @@ import Support
 /// The settings of a node from all sources: defaults, file, environment, command line. Later ones override earlier
 /// ones.
 ///
-/// Each source is turned into the same kind of entries and checked by the flags' parser. What remains is parsed as one
-/// command line. So types, ranges and messages exist once, and each error names its source.
+/// Each source is converted to `SettingEntry` values, which the argument parser validates. The entries that are not
+/// overridden are then parsed as one command line. Types, ranges and error messages are therefore defined only once,
+/// and each error names its source.
 struct Settings {
     /// Meaningful only if there are no problems.
     private(set) var options: NodeOptions

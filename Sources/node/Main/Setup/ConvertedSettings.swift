@@ -14,7 +14,7 @@ struct ConvertedSettings {
     private(set) var plan: FilePlan
     /// An earlier run has written the settings file, which has been edited since or is out of date.
     private(set) var keepsSettingsFile: Bool = false
-    /// The paths of the copies of files that the service cannot read, by those of the originals.
+    /// The paths of the copies of files that the service cannot read, keyed by the original paths.
     private(set) var copies: [String: String] = [:]
     private var yaml: SettingsText
     private var environment = SettingsText("# The settings of this host. They override those in dunlin.yaml.\n")

@@ -16,7 +16,7 @@ import Darwin
 enum ExternalCommand {
     /// The path of this executable.
     static var ownPath: String {
-        // Systems without /proc have only the name by which it was started.
+        // Without /proc, the only known path is the name with which the program was started.
         (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? CommandLine.arguments[0]
     }
 
@@ -25,7 +25,8 @@ enum ExternalCommand {
         return path.split(separator: ":").contains { access("\($0)/\(name)", X_OK) == 0 }
     }
 
-    /// Waits for a program, which inherits no setting of Dunlin. Only its standard error is shown.
+    /// Runs a program without Dunlin's environment variables, and returns whether it succeeded. Only its standard error
+    /// is shown.
     static func succeeds(_ words: [String]) -> Bool {
         let variables: [String] = ProcessInfo.processInfo.environment.map { "\($0)=\($1)" }
         // The system call needs arrays of C strings, which are freed when it has returned.

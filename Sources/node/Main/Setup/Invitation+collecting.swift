@@ -74,7 +74,7 @@ extension Invitation {
         guard path.hasPrefix("/") else {
             throw SetupError("the settings name the file \(path.escaped); give its absolute path there")
         }
-        // A directory holds the system's CA certificates, which each host has itself.
+        // A directory is skipped, because it holds the system's CA certificates, which every host already has.
         var status = stat()
         if stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR { return }
         var name = String(path.dropFirst(layout.directory.count + 1))

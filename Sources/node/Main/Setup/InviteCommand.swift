@@ -43,13 +43,14 @@ struct InviteCommand: ParsableCommand {
                 "this host has no join list; run \"\(ProgramName.current) init --hosts\" with the addresses of all hosts"
             )
         }
-        // With sudo, the user must be able to copy the file.
+        // Under sudo, the file is given to the invoking user, who must be able to copy it.
         let user = geteuid() == 0 ? ProcessInfo.processInfo.environment["SUDO_UID"].flatMap { uid_t($0) } : nil
         try Self.write(invitation.encoded(), to: self.file ?? "-", owner: user)
         Output.write("The invitation is a secret. Delete any copy of it after use.\n", to: STDERR_FILENO)
     }
 
-    /// Writes to standard output or a new file. Only its owner can read a file, even one that the shell has created.
+    /// Writes to standard output or a new file. The file is made readable only by its owner, even if the shell has
+    /// created it for a redirection.
     static func write(_ text: String, to path: String, owner: uid_t? = nil) throws(SetupError) {
         do throws(SystemCallError) {
             guard path != "-" else {

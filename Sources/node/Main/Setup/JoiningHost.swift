@@ -171,7 +171,8 @@ struct JoiningHost {
                 scope.names = scope.names.subtracting(SiteCA.Scope.names(member)).union(
                     SiteCA.Scope.names(own)
                 )
-                // All hosts have one key, so that a device that pins it can connect after a failover.
+                // All hosts share one private key, so that a device that pins the public key can connect after a
+                // failover.
                 return try ca.add(
                     to: &plan,
                     host: self.name,

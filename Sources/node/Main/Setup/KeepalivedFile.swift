@@ -22,7 +22,7 @@ struct KeepalivedFile {
 
     private var content: SettingsText
 
-    /// The text as it would be for the sample's executable and service.
+    /// The file's text, with the executable path and service check of the sample in place of this host's.
     var text: String { self.content.text }
 
     var virtualAddress: String {

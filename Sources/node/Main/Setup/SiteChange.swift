@@ -5,7 +5,7 @@ import DunlinControl
 import Gossip
 import Support
 
-/// The files with which `init` sets up a host, or changes a configured one as far as its flags say.
+/// The files that `init` writes to set up a new host, or to apply its flags to a host that is already configured.
 struct SiteChange {
     private(set) var plan: FilePlan
     let ownAddress: String?

@@ -48,7 +48,7 @@ struct SiteServices {
     }
 
     func startKeepalived() throws(SetupError) {
-        // If this fails, so does the restart.
+        // A failure is ignored here, because the restart that follows then fails too.
         _ = ExternalCommand.succeeds(["systemctl", "daemon-reload"])
         try Self.restart("keepalived")
     }

@@ -23,7 +23,7 @@ enum ProcessExit {
     /// Disconnects peers and clients. On exit, the kernel would close the sockets only once no thread is blocked on the
     /// disk.
     static func closeSockets() {
-        // Other threads still use the descriptors, so these are replaced instead of becoming invalid.
+        // Other threads still use the descriptors, so each socket is replaced with /dev/null instead of being closed.
         let null: CInt = open("/dev/null", O_RDWR)
         for descriptor in Self.descriptors {
             var type: CInt = 0

@@ -1,9 +1,9 @@
 import NIOCore
 
-/// Decides what a stop request does in the node's current state. A value without I/O.
+/// Decides what a stop request does in the node's current state. This type performs no I/O.
 struct StopRequests: Sendable {
     enum Action: Equatable {
-        /// Exit the process. No other node knows this one yet, and stored data is safe at any time.
+        /// Exit the process. No peer knows of this node yet, and stored data is safe at any time.
         case exit
         /// Stop the node gracefully, beginning with its clients.
         case stop
@@ -22,7 +22,7 @@ struct StopRequests: Sendable {
     private var signals = 0
     private var last: NIODeadline?
 
-    /// Other nodes now know this one, so it must announce when it leaves.
+    /// Records that peers now know of this node, which must therefore announce when it leaves.
     mutating func onKnown() {
         self.isKnown = true
     }
@@ -40,7 +40,7 @@ struct StopRequests: Sendable {
         }
     }
 
-    /// A command has asked the node to stop. The service manager will send its signal too, and that must not end the
+    /// Handles a stop request from a command. The service manager will also send a signal, which must not end the
     /// drain.
     mutating func onCommand() -> Action? {
         guard !self.isStopping else { return nil }

@@ -28,8 +28,8 @@ final class StopSignals: Sendable {
     private let queue = DispatchQueue(label: "dunlin.signals")
     private let state = Mutex(State())
 
-    /// Ends the process with status 0 on these signals until an instance takes over. Without a handler, the first
-    /// process of a container would ignore them.
+    /// Makes SIGTERM and SIGINT exit the process with status 0, until a `StopSignals` instance installs its handlers.
+    /// Without a handler, the first process of a container would ignore these signals.
     static func exitAtOnce() {
         for number in Self.numbers { signal(number) { _ in _exit(0) } }
     }
@@ -46,7 +46,7 @@ final class StopSignals: Sendable {
             #endif
             let source = DispatchSource.makeSignalSource(signal: number, queue: self.queue)
             source.setEventHandler {
-                // The source exists as long as its handler.
+                // Capturing the source keeps it alive for as long as its handler exists.
                 withExtendedLifetime(source) { self.onSignal(number) }
             }
             source.resume()
@@ -105,12 +105,12 @@ final class StopSignals: Sendable {
 
     // MARK: The node
 
-    /// Other nodes now know this one, so it must stop gracefully from here on.
+    /// Records that peers now know of this node, which must therefore stop gracefully from now on.
     func onKnown() {
         self.state.withLock { $0.requests.onKnown() }
     }
 
-    /// Sets what stops the node. Called at once if a stop was requested already.
+    /// Sets the closure that stops the node. The closure is called at once if a stop has already been requested.
     func onStop(_ stop: @escaping @Sendable () -> Void) {
         let isWanted = self.state.withLock { state in
             state.stop = stop

@@ -150,7 +150,7 @@ final class Database {
             try body()
             try self.execute(sql: "COMMIT")
         } catch {
-            // After some errors SQLite has rolled back by itself, and then this fails.
+            // After some errors, SQLite has already rolled back, so a failure of this ROLLBACK is ignored.
             try? self.execute(sql: "ROLLBACK")
             throw error
         }
@@ -173,7 +173,7 @@ final class Database {
         }
     }
 
-    /// Replaces the content of another database by that of this one.
+    /// Replaces the contents of `target` with the contents of this database.
     func backup(to target: Database, pagesPerStep: CInt = -1, afterStep: () throws -> Void = {}) throws {
         guard let backup = sqlite3_backup_init(try target.connection, "main", try self.connection, "main") else {
             throw DatabaseError(sqlite3_extended_errcode(target.handle), of: target.handle)

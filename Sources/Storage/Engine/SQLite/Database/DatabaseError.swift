@@ -46,7 +46,8 @@ struct DatabaseError: Error, CustomStringConvertible {
         self.code & 0xff == SQLITE_IOERR && [0, 1, 32, 33].contains(self.code >> 8)
     }
 
-    /// Whether a statement does not fit the database. The statements are fixed, so its schema must be corrupt.
+    /// Whether a statement does not match the database's schema. The statements are fixed, so the schema must be
+    /// corrupt.
     var isSchemaMismatch: Bool { self.code == SQLITE_ERROR }
 
     var description: String { "\(self.message) (SQLite \(self.code))" }

@@ -53,7 +53,7 @@ final class Statement {
     }
 
     private func bind(_ value: DatabaseValue, at index: CInt) -> CInt {
-        // SQLITE_TRANSIENT, a macro that Swift does not import. With it SQLite copies the bytes at once.
+        // This value is SQLITE_TRANSIENT, a macro that Swift does not import. It makes SQLite copy the bytes at once.
         let copies = unsafeBitCast(-1, to: sqlite3_destructor_type.self)
         switch value {
         case .null: return sqlite3_bind_null(self.handle, index)
