@@ -35,7 +35,7 @@ package struct ClusterConfiguration: Sendable {
 }
 
 extension ClusterConfiguration {
-    /// This configuration for a node that has the sessions of an earlier process.
+    /// Returns a copy of this configuration for a node that has the sessions of an earlier process.
     func resuming(after lastBootEpoch: UInt64, batch: UInt64) -> ClusterConfiguration {
         var configuration = self
         configuration.replicas.lastBootEpoch = lastBootEpoch

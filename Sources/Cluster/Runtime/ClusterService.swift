@@ -126,7 +126,8 @@ package final class ClusterService: Sendable {
         guard (1...255).contains(configuration.name.utf8.count) else {
             throw ClusterError.invalidName(configuration.name)
         }
-        // To its peers, a repaired database is like an empty one, so they promote their replicas of it.
+        // Peers must treat a node with a repaired database as empty, so that they promote their replicas of its
+        // storage.
         let lastBootEpoch: UInt64 = broker.isStorageIncomplete ? 0 : broker.lastBootEpoch
         var adjusted: ClusterConfiguration = configuration.resuming(after: lastBootEpoch, batch: broker.announcedBatch)
         if transport == nil, adjusted.links.localLinks == nil { adjusted.links.localLinks = LocalLinks() }
@@ -255,7 +256,7 @@ package final class ClusterService: Sendable {
     package func stop() async {
         self.gossip.set(nil)
         if !self.replicaTags.isEmpty { await self.endPromotedReplicas() }
-        // Fails only if the loop is gone, and the links with it.
+        // The call fails only if the link loop has shut down, and then there are no links.
         try? await self.loop.flatSubmit {
             self.state.value.beginEndingReplication()
             return self.state.value.hub.stop()
@@ -267,18 +268,18 @@ package final class ClusterService: Sendable {
     /// yet, it waits for the first.
     ///
     /// - Parameter gracePeriod: how long to wait for a first member; nil for `timeout`.
-    /// - Returns: the record of the failover in which another node adopted them; nil if there was none.
+    /// - Returns: the record of the failover in which another node adopted the sessions; nil if there was none.
     package func checkForFailover(
         within timeout: TimeAmount,
         orAloneFor gracePeriod: TimeAmount? = nil
     ) async -> LinkHello.FailoverRecord? {
-        // Fails only if the loop is gone.
+        // The call fails only if the link loop has shut down.
         (try? await self.loop.flatSubmit {
             self.state.value.failover.whenStartupCheckFinishes(within: timeout, orAloneFor: gracePeriod)
         }.get()) ?? nil
     }
 
-    /// Opens and accepts links from now on, if they have waited for the broker's sessions.
+    /// Starts opening and accepting links, if that was deferred until the broker had loaded its sessions.
     package func beginLinks() {
         self.loop.execute { self.state.value.failover.beginLinks() }
     }
@@ -289,7 +290,7 @@ package final class ClusterService: Sendable {
     /// - Parameter gracePeriod: how long to wait for a first member; nil for `timeout`.
     /// - Returns: false after a timeout.
     package func firstSync(within timeout: TimeAmount, orAloneFor gracePeriod: TimeAmount? = nil) async -> Bool {
-        // Fails only if the loop is gone.
+        // The call fails only if the link loop has shut down.
         let isInSync = try? await self.loop.flatScheduleTask(in: .zero) {
             self.state.value.hub.whenInSync(within: timeout, orAloneFor: gracePeriod)
         }.futureResult.get()
@@ -325,7 +326,7 @@ package final class ClusterService: Sendable {
 
     /// Counters of the links, by peer.
     package func statistics() async -> [LinkStatistics] {
-        // Fails only if the loop is gone, and the links with it.
+        // The call fails only if the link loop has shut down, and then there are no links.
         (try? await self.loop.submit { self.state.value.hub.statistics }.get()) ?? []
     }
 
@@ -342,7 +343,7 @@ package final class ClusterService: Sendable {
                 return status
             }
         }
-        // Fails only if the loop is gone, and the links with it.
+        // The call fails only if the link loop has shut down, and then there are no links.
         return (try? await status.get()) ?? ClusterStatus()
     }
 }
@@ -397,9 +398,9 @@ final class RouteObserver: BrokerObserver {
 
     private struct State {
         var changes: [RouteChange] = []
-        /// Called when the peers know of all earlier changes.
+        /// The callbacks to run when the peers know of all earlier changes.
         var waiting: [(isPersistent: Bool, done: @Sendable (Bool) -> Void)] = []
-        /// Called when this node's table has all earlier changes.
+        /// The callbacks to run when this node's table has all earlier changes.
         var noted: [@Sendable () -> Void] = []
         var hasPressureChanged: Bool = false
         var recoveredValues: [[UInt8]] = []

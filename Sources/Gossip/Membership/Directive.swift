@@ -3,8 +3,8 @@ internal import NIOCore
 /// An action that the core requests. The shell carries it out and makes no decisions.
 enum Directive: Equatable, Sendable {
     case send([UInt8], to: NodeAddress)
-    /// Open a stream, write the bytes, read one message, close; the outcome goes to `GossipCore.onStream` under the
-    /// same number.
+    /// Open a stream, write the bytes, read one message and close the stream. The outcome goes to `GossipCore.onStream`
+    /// with this `StreamID`.
     case open(StreamID, to: NodeAddress, [UInt8], timeout: TimeAmount)
     /// Look a seed up; the outcome goes to `GossipCore.onResolved`.
     case resolve(seed: Int)
@@ -24,7 +24,7 @@ struct StreamID: Hashable, Sendable {
 enum Notice: Equatable, Sendable {
     /// One attempt to reach a seed has failed.
     case seedFailed(seed: Int, reason: String)
-    /// `isPersistent` is false while the seed may still be starting.
+    /// A seed keeps failing to respond. `isPersistent` is false while the seed may still be starting.
     case seedUnresponsive(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)
     case seedResponded(seed: Int)
     case respondsOnlyToStreams(name: String, address: String)
@@ -53,7 +53,7 @@ package struct GossipStatistics: Sendable, Equatable {
     package var publicAddressesDropped = 0
     /// Packets and streams that arrived unencrypted although this node has keys.
     package var plaintextDropped = 0
-    /// Packets and streams that no key of this node decrypts; without keys, all encrypted ones.
+    /// Packets and streams that no key of this node decrypts. If this node has no keys, every encrypted one counts.
     package var undecryptable = 0
     /// Packets and streams whose label differs from this node's; either side may also have none.
     package var wronglyLabelled = 0
@@ -61,9 +61,9 @@ package struct GossipStatistics: Sendable, Equatable {
     package var oversized = 0
     /// Encrypted packets that were received before.
     package var replayed = 0
-    /// Requests that got no response, so that forged requests cannot flood a third party. Either the response would
-    /// be larger than the packet or a second response to it, the target of an indirect ping is not a member, or a rate
-    /// limit was reached.
+    /// Requests that got no response, so that forged requests cannot flood a third party. A request is counted if its
+    /// response would be larger than its packet, if that packet already had a response, if the target of an indirect
+    /// ping is not a member, or if a rate limit was reached.
     package var unanswered = 0
     /// Acks and nacks that match no pending ping.
     package var unsolicited = 0

@@ -3,7 +3,7 @@ internal import NIOCore
 /// What the cluster remembers of an earlier run of this node.
 struct EarlierStart: Equatable, Sendable {
     let incarnation: UInt32
-    /// nil if the tags contain no boot epoch.
+    /// The boot epoch of the earlier run; nil if its tags contain none.
     let bootEpoch: UInt64?
 
     init(_ alive: Alive) {
@@ -26,7 +26,7 @@ extension GossipCore {
             let state = MemberState(rawValue: own.state)
         else { return false }
         let earlier = EarlierStart(own.alive)
-        // Once other members know this run, the entry may describe it.
+        // Once other members know the current run, an entry with this boot epoch describes it, not an earlier run.
         guard !self.hasMergedPeerState || earlier.bootEpoch != self.bootEpoch else { return false }
         let address = NodeAddress(bytes: own.alive.address, port: own.alive.port)
         // A live entry with a different address may describe another node with the same name.

@@ -15,7 +15,7 @@ package enum MemberPresence: Sendable, Equatable {
 /// exchanges include the tombstones. Nodes that do not know the member ignore them, while the member itself, if it
 /// returns, learns which incarnation and boot epoch it must exceed.
 extension GossipCore {
-    /// At this limit, the oldest tombstone is discarded.
+    /// The maximum number of tombstones. At this limit, the oldest one is discarded.
     static let tombstonesMax: Int = 256
     static let tombstoneLifetime: TimeAmount = .hours(24)
 

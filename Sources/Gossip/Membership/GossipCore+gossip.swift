@@ -65,7 +65,7 @@ extension GossipCore {
     /// Sends messages, and piggybacks as many queued broadcasts as fit. Only members receive broadcasts, because a
     /// response to anyone else must not be larger than the request.
     ///
-    /// - Parameter peer: The member at that address, or nil if no member is known there, in which case no CRC is sent.
+    /// - Parameter peer: The member at `address`, or nil if no member is known there, in which case no CRC is sent.
     mutating func send(_ parts: [[UInt8]], to address: NodeAddress, peer: Peer?) {
         var parts = parts
         if peer != nil, !self.isSmallCluster, !self.queue.isEmpty {
@@ -90,8 +90,8 @@ extension GossipCore {
     }
 
     /// Rewrites proven deaths as leaves for Serf agents. An agent that considers a member dead refuses a new address
-    /// for its name until it forgets the member, half a minute later. If the member has left, it accepts one
-    /// immediately. Serf still shows the member as failed, since no leave intent preceded the message.
+    /// for that name until it forgets the member, half a minute later. For a member that has left, the agent accepts a
+    /// new address immediately. Serf still shows the member as failed, since no leave intent preceded the message.
     private func messagesForAgents(_ updates: [[UInt8]]) -> [[UInt8]] {
         let messages = updates.map { part in
             guard var dead = GossipMessage.accusation(ofDead: part), self.peers[dead.node]?.isProvenDead == true else {

@@ -124,12 +124,12 @@ extension GossipCore {
         self.broadcast(.member(peer.name), GossipMessage.alive(peer.alive).encoded())
     }
 
-    /// Handles an alive message with this node's name. It is an echo, or describes an earlier run of this node or
-    /// another node with the same name.
+    /// Handles an alive message with this node's name. The message is an echo of this node's own, or describes an
+    /// earlier run of this node or another node with the same name.
     private mutating func merge(aliveAboutMe alive: Alive, _ address: NodeAddress) {
         guard self.phase == .running else { return }
-        // Every run of this node has a boot epoch, so this is another node. It is reported here because a Serf agent,
-        // whose incarnations begin at 1, does not pass the next check.
+        // Every run of this node has a boot epoch, so a message without one describes another node. Report the conflict
+        // here, because a Serf agent, whose incarnations begin at 1, does not pass the next check.
         if address != self.settings.address, EarlierStart(alive).bootEpoch == nil {
             self.emitConflict(self.name, holder: self.settings.address, claimant: address)
         }
@@ -243,7 +243,7 @@ extension GossipCore {
     /// Notifies an accuser that the member it suspects has left. The accuser missed the leave, and its suspicion would
     /// be neither confirmed nor refuted.
     private mutating func notifyOfLeave(_ peer: Peer, _ accusation: Accusation) {
-        // The leave is still being gossiped, and will reach the accuser too.
+        // Send nothing if the leave is still being gossiped, because that gossip will reach the accuser too.
         guard accusation.incarnation <= peer.incarnation, !self.queue.contains(.member(peer.name)) else { return }
         let leave = Accusation(incarnation: peer.incarnation, node: peer.name, from: peer.name)
         self.correct(accusation.from, GossipMessage.dead(leave))
@@ -261,8 +261,8 @@ extension GossipCore {
         self.suspicionsUntil = min(self.suspicionsUntil, suspicion.deadline(witnesses: suspicion.expected))
     }
 
-    /// When the next suspicion may expire. This can be too early, if that suspicion has been refuted, but is never too
-    /// late. It normally uses one cached time, because it is read after every packet and a large cluster may have
+    /// When the next suspicion may expire. The time can be too early, if that suspicion has been refuted, but is never
+    /// too late. It is normally a cached value, because it is read after every packet and a large cluster may have
     /// hundreds of suspicions.
     var nextSuspicionEnd: NIODeadline {
         // With few members left to confirm them, suspicions expire sooner, so each one must be checked.
@@ -289,7 +289,7 @@ extension GossipCore {
 
     /// The number of members that are alive and could still confirm a suspicion.
     private func witnesses(against suspect: String, _ suspicion: Suspicion) -> Int {
-        // Nearly always there are enough, even if all accusers are still alive.
+        // Skip the exact count if there are enough witnesses even with all accusers alive, as there nearly always are.
         let lowerBound = self.aliveCount - suspicion.accusers.count
         if lowerBound >= suspicion.expected { return lowerBound }
         let aliveAccusers = suspicion.accusers.count { $0 != suspect && self.peers[$0]?.state == .alive }

@@ -18,7 +18,7 @@ struct NameClaimant: Sendable {
 /// Distinguishes a node that has changed its address from two live nodes with the same name. `docs/internals/gossip.md`
 /// has the rules.
 extension GossipCore {
-    /// How many members are asked which holder of this node's name they know.
+    /// The maximum number of members that are asked which node they know under this node's name.
     private static let witnessesMax: Int = 64
 
     // MARK: Another member's name

@@ -43,7 +43,7 @@ extension GossipCore {
 
     /// Begins a round of probes.
     mutating func startProbes() {
-        // A node without peers receives no acks, and only acks improve the score.
+        // Reset the health score of a node without peers, because it receives no acks, and only acks improve the score.
         if self.activeCount == 0 { self.healthScore = 0 }
         let interval = self.profile.probeInterval.scaled(Double(self.healthScore + 1))
         self.nextProbe = self.now + interval
@@ -92,8 +92,8 @@ extension GossipCore {
 
     /// Continues the probes that are due: with indirect pings, or with a suspicion.
     mutating func continueProbes() {
-        // Sorted, here and below: the order of a dictionary differs from run to run, and a simulation must replay
-        // exactly.
+        // Iterate in sorted order, as `expireRelayedPings` does, because a dictionary's order differs from run to run,
+        // and a simulation must replay exactly.
         for (sequence, probe) in self.probes.sorted(by: { $0.key < $1.key }) where probe.nextDeadline <= self.now {
             guard let peer = self.peers[probe.target], peer.isActive else {
                 self.probes[sequence] = nil

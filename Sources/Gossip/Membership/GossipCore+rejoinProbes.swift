@@ -15,7 +15,7 @@ struct RememberedMember: Equatable, Sendable {
 
 /// Rejoin probes. The ping names its target, so a different node that now has the address ignores it.
 extension GossipCore {
-    /// Responses that take longer are ignored.
+    /// How long to wait for the response to a rejoin probe. Later responses are ignored.
     private static let responseTimeout = TimeAmount.seconds(5)
     private static let rememberedMembersMax = 64
     /// The attempt number of a reconnect that follows a response to a rejoin probe. It sets that reconnect apart from
@@ -85,7 +85,8 @@ extension GossipCore {
         self.departedMembers.all.map(\.name).filter { self.peers[$0] == nil && !self.hasLeft($0) }
     }
 
-    /// A node that takes over the address of a stopped member replaces it.
+    /// Updates the list of stopped members after a peer has changed. An active node that takes over the address of a
+    /// stopped member removes that member from the list.
     mutating func updateStopped(_ peer: Peer) {
         self.stopped.removeAll { $0.name == peer.name || peer.isActive && $0.address == peer.address }
         guard peer.state == .left, peer.bootEpoch != nil else { return }

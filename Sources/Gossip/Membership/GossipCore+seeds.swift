@@ -22,8 +22,8 @@ struct Seed: Sendable {
 extension GossipCore {
     private static let retryFirst = TimeAmount.milliseconds(500)
     private static let retryMax = TimeAmount.seconds(10)
-    /// Seeds that have responded are tried again, because a name may have gained addresses. This also merges two
-    /// clusters that started separately.
+    /// How long to wait before a seed that has responded is tried again, because its name may have gained addresses.
+    /// These attempts also merge two clusters that started separately.
     private static let recheck = TimeAmount.seconds(30)
     private static let recheckAlone = TimeAmount.seconds(1)
     /// A seed that is unresponsive for longer is reported. Nodes that start together find each other within this time.
@@ -44,7 +44,8 @@ extension GossipCore {
         return self.finish()
     }
 
-    /// Whether this node is or has been in a cluster. A replaced seed depends on such nodes to contact it.
+    /// Whether this node is or has been in a cluster. A seed whose host was replaced relies on such nodes to contact
+    /// it.
     private var hasCluster: Bool { self.hasMergedPeerState || !self.settings.rememberedMembers.isEmpty }
 
     /// Whether this node is its own only seed, so that it must wait to be contacted; nil while a seed has not been
@@ -54,7 +55,7 @@ extension GossipCore {
         return self.seeds.allSatisfy { $0.isSelf == true } ? true : nil
     }
 
-    /// The indexes of the failing seeds, unless this node has reached one or remembers a cluster.
+    /// The indexes of the failing seeds; empty if this node has reached a seed or remembers a cluster.
     var unreachedSeeds: [Int] {
         guard !self.hasReachedSeed, self.settings.rememberedMembers.isEmpty else { return [] }
         return self.seeds.indices.filter { self.seeds[$0].failures > 0 }
@@ -69,10 +70,10 @@ extension GossipCore {
         return self.profile.missingSeedTimeout
     }
 
-    /// Tries the seeds more often after a member has stopped responding, since it may be a seed under any of its
+    /// Tries the seeds more often after a member has stopped responding. That member may be a seed, under any of its
     /// addresses.
     mutating func watchSeeds() {
-        // A member that leaves still responds for a moment.
+        // Add `leaveTimeMax`, because a member that is leaving still responds for a moment.
         self.seedsWatchedUntil = self.now + GossipProfile.leaveTimeMax + self.profile.seedDiscoveryTime
         let due = self.now + self.profile.probeInterval
         for index in self.seeds.indices {

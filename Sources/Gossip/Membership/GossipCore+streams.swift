@@ -1,10 +1,11 @@
 internal import NIOCore
 
-/// Why a stream was opened; decides what its outcome means.
+/// Why a stream was opened, which determines how its outcome is handled.
 enum StreamPurpose: Equatable, Sendable {
     /// Checks whether this node's name is taken, before joining.
     case nameLookup(NodeAddress, seed: Int?)
-    /// The seed is nil if the address belongs to a departed member that responded to a rejoin probe.
+    /// Joins the cluster at an address. The seed is nil if the address belongs to a departed member that responded to a
+    /// rejoin probe.
     case join(NodeAddress, seed: Int?)
     case antiEntropy
     case reconnect(String, attempt: Int)
@@ -187,7 +188,7 @@ extension GossipCore {
         let interval = self.profile.reconnectInterval.scaled(factor * .random(in: 0.75...1.25, using: &self.generator))
         self.nextReconnect = self.now + interval
         guard self.deadCount > 0 else {
-            // Checking again with the next probes needs no wake-up of its own.
+            // Check again together with the next round of probes, so that no separate wake-up is needed.
             self.nextReconnect = min(self.nextReconnect, self.nextProbe)
             return
         }

@@ -87,7 +87,8 @@ struct GossipCore: Sendable {
         case refused
     }
 
-    /// Higher incarnations are forged; accepting one would leave its owner no room to refute.
+    /// The highest valid incarnation. Higher ones are forged, and accepting one would leave the member no room to
+    /// refute.
     static let incarnationMax: UInt32 = 0xf000_0000
     /// The limit for an incarnation taken from the clock. The clock may be years ahead, and the next run must be able
     /// to exceed the value.
@@ -111,7 +112,7 @@ struct GossipCore: Sendable {
     private(set) var activeCount = 0
     private(set) var deadCount = 0
     var suspicions: [String: Suspicion] = [:]
-    /// No suspicion ends before this, as long as there are enough members to confirm them.
+    /// No suspicion ends before this time, as long as there are enough members to confirm the suspicions.
     var suspicionsUntil = NIODeadline.distantFuture
     /// Limits how often accusers are sent the messages that they missed.
     var corrections = WindowedRateLimit(limit: 32, in: .seconds(1))
@@ -207,7 +208,7 @@ struct GossipCore: Sendable {
             self.departedMembers.add(remembered.name, at: remembered.address, now: now)
             if remembered.hasLeft { self.stopped.append(remembered) }
         }
-        // A random start within the interval, so that nodes started together do not act together.
+        // Start each timer at a random point in its interval, so that nodes started together do not act together.
         self.nextProbe = now + settings.profile.probeInterval.scaled(.random(in: 0...1, using: &generator))
         self.nextPushPull = now + settings.profile.pushPullInterval.scaled(.random(in: 0.5...1.5, using: &generator))
         self.nextReconnect = now + settings.profile.reconnectInterval.scaled(.random(in: 0.5...1, using: &generator))
@@ -337,7 +338,7 @@ struct GossipCore: Sendable {
         return self.directives
     }
 
-    /// Puts a peer into the table, new or changed, and keeps the counts.
+    /// Puts a new or changed peer into the table, and updates the member counts.
     mutating func store(_ peer: Peer) {
         let known = self.peers.updateValue(peer, forKey: peer.name)
         self.uncount(known)

@@ -37,7 +37,7 @@ package struct GossipProfile: Sendable, Equatable {
     /// In clusters of up to this size, every broadcast goes to all members, and its first round starts immediately.
     /// Gossip to a few random members performs worst in clusters of five to nine.
     static let allPeersMax = 16
-    /// How many times a broadcast is sent to all members of such a cluster.
+    /// How many times a broadcast is sent to all members of a cluster of up to `allPeersMax` nodes.
     static let allPeersRounds = 3
     /// The minimum time between two rounds that are triggered by new broadcasts rather than by the timer.
     static let roundIntervalMin = TimeAmount.milliseconds(10)

@@ -67,7 +67,7 @@ package enum MembershipEvent: Sendable, Equatable {
     /// A member restarted before it was declared dead. The old process's state is lost.
     case replaced(old: Member, new: Member)
     /// The cluster remembers an earlier run of this node with the same or a higher boot epoch, so this node now uses
-    /// the given one. The event occurs before other members learn of this run.
+    /// `bootEpoch` instead. The event occurs before other members learn of this run.
     case renumbered(bootEpoch: UInt64)
     /// Two live nodes have the same name. If `localIsRefused`, this node has yielded: it sends nothing more and must be
     /// restarted under another name.

@@ -1,5 +1,5 @@
 /// The order in which members are probed: round robin over a shuffled list, so that the time between two probes of one
-/// member is bounded; new members come in at a random place.
+/// member is bounded. A new member is inserted at a random position.
 struct ProbeList: Sendable {
     /// The members' names. Their order depends only on the random seed, so simulations replay exactly.
     private(set) var names: [String] = []

@@ -10,8 +10,8 @@ internal import Darwin
 
 /// A member under suspicion, and how long it still has to refute.
 ///
-/// This is Lifeguard's dynamic timeout. It is long while only one member accuses, because that member may itself be
-/// failing to receive. Every independent confirmation brings it closer to the minimum. Unlike in Lifeguard,
+/// This is Lifeguard's dynamic timeout. It is long while there is only one accuser, because the accuser may itself be
+/// failing to receive. Every independent confirmation brings the timeout closer to the minimum. Unlike in Lifeguard,
 /// confirmations are expected only from members that could still send one, so a survivor does not wait for dead
 /// members.
 struct Suspicion: Sendable {
@@ -56,7 +56,7 @@ struct Suspicion: Sendable {
         return self.start + .nanoseconds(max(self.minimum.nanoseconds, timeout))
     }
 
-    /// Time in which this node was not running does not count against the suspect.
+    /// Extends the suspicion, so that time in which this node was not running does not count against the suspect.
     mutating func postpone(by amount: TimeAmount) {
         self.start = self.start + amount
     }

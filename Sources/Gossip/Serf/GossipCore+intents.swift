@@ -3,8 +3,9 @@ internal import Support
 
 /// Serf's join and leave intents.
 extension GossipCore {
-    /// Intents are passed on once, as agents do, and unchanged: they may have fields that are not read here, like
-    /// `Prune`. They also carry the Lamport clock, which this node needs for its own leave intent.
+    /// Handles a user message. Each intent is forwarded once, as Serf agents do, and unchanged, because it may have
+    /// fields that are not read here, such as `Prune`. Intents also carry the Lamport clock, which this node needs for
+    /// its own leave intent.
     mutating func onUserMessage(_ payload: [UInt8]) {
         guard let intent = SerfIntent(payload: payload) else { return self.onSerfMessage(payload) }
         guard intent.time <= SerfClocks.timeMax else {

@@ -17,7 +17,8 @@ extension GossipCore {
             case .queryResponse: self.onQueryResponse(try SerfQueryResponse(payload: payload))
             case .userEvent: try self.onUserEvent(payload)
             case .relay: self.onRelay(try SerfRelay(payload: payload))
-            // A leave or join that gets here is a malformed intent. The others occur only inside other messages.
+            // A leave or join that gets here is a malformed intent. The other four types are valid only inside other
+            // messages.
             case .leave, .join, .pushPull, .conflictResponse, .keyRequest, .keyResponse: self.statistics.ignored += 1
             }
         } catch {
@@ -44,7 +45,8 @@ extension GossipCore {
 
     // MARK: Forwarding
 
-    /// This node does not use user events. It forwards them because agents may be reachable only through Dunlin nodes.
+    /// Forwards a user event. This node does not use such events, but Serf agents may be reachable only through Dunlin
+    /// nodes.
     private mutating func onUserEvent(_ payload: [UInt8]) throws(WireError) {
         // The rate limit is checked first, to avoid decoding and hashing the event. A retransmission may still be
         // accepted.
@@ -74,8 +76,8 @@ extension GossipCore {
 
     // MARK: This node's queries
 
-    /// Sends a query about keys to all members; the directive `queryFinished` brings the outcome. Must not be called
-    /// while another query runs.
+    /// Sends a query about keys to all members. The directive `queryFinished` reports the outcome. Do not call it while
+    /// another query is running.
     mutating func startQuery(_ operation: KeyOperation, now: NIODeadline) -> [Directive] {
         self.now = now
         precondition(self.serf.running == nil, "one query at a time")

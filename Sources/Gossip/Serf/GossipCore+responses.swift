@@ -41,8 +41,9 @@ extension GossipCore {
             && requester != self.settings.address
     }
 
-    /// The address in a query may be forged. Without a cluster key anyone can send a query, so only members receive
-    /// responses. This keeps an attacker from directing them at a third party.
+    /// Whether a requester may receive responses. The address in a query may be forged, and without a cluster key
+    /// anyone can send a query, so only members are then trusted. This keeps an attacker from directing responses at a
+    /// third party.
     private func isTrusted(_ requester: NodeAddress) -> Bool {
         self.settings.allowsPublicAddresses || self.peers.values.contains { $0.address == requester }
     }

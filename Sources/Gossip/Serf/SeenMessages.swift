@@ -1,5 +1,5 @@
-/// The messages that were seen, so that each is passed on once. Covers the last 512 Lamport times, as the buffers of
-/// Serf do by default.
+/// Remembers which messages were seen, so that each is forwarded only once. It covers the last 512 Lamport times, as
+/// Serf's buffers do by default.
 struct SeenMessages: Sendable {
     struct Entry: Hashable, Sendable {
         let time: UInt64

@@ -1,10 +1,11 @@
 /// Serf's Lamport clocks, sent as the user state of a push/pull: `messagePushPull` in Serf's serf/messages.go. `events`
-/// and `queries` are the next time to be given, `members` is the last one seen.
+/// and `queries` hold the next time to be assigned, and `members` holds the last time seen.
 ///
-/// They keep the clocks of Dunlin nodes in sync with those of agents, so that agents treat the intents and queries of a
-/// restarted node as new.
+/// Exchanging these values keeps the clocks of Dunlin nodes in sync with those of Serf agents, so that agents treat the
+/// intents and queries of a restarted node as new.
 struct SerfClocks: Equatable, Sendable {
-    /// Higher times are forged; the clock of an agent that accepted one would overflow.
+    /// The highest valid Lamport time. Higher times are forged, and would overflow the clock of an agent that accepted
+    /// one.
     static let timeMax = UInt64.max / 2
 
     var members: UInt64 = 0

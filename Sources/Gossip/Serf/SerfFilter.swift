@@ -38,8 +38,9 @@ enum SerfFilter {
         return (tag, expression)
     }
 
-    /// Agents match regular expressions, and a hostile one could hold up gossip. So only plain text is matched here,
-    /// with or without `^` and `$` at its ends. Other expressions match nothing.
+    /// Matches a tag's value against a filter expression. Serf agents use regular expressions, but a hostile expression
+    /// could stall gossip. So only plain text is matched here, optionally anchored by `^` and `$`. Other expressions
+    /// match nothing.
     private static func matches(_ expression: String, _ value: String) -> Bool {
         var text = expression[...]
         let isPrefix = text.first == "^"

@@ -8,7 +8,7 @@ struct SerfQuery: Equatable, Sendable {
     static let noBroadcastFlag: UInt32 = 2
 
     var time: UInt64 = 0
-    /// Tells queries of the same time apart.
+    /// Distinguishes queries with the same Lamport time.
     var id: UInt32 = 0
     /// The sender's address, to which responses are sent.
     var address: [UInt8] = []

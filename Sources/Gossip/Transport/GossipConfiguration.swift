@@ -77,7 +77,7 @@ package struct GossipConfiguration: Sendable {
     package var packetBytesMax: Int
     /// Whether to compress messages when that makes them smaller. Every member can read both forms.
     package var compresses: Bool
-    /// Encrypts everything. If nil, plaintext is sent and accepted, with loopback and private addresses only.
+    /// The keys that encrypt all gossip. If nil, gossip is plaintext and is limited to loopback and private addresses.
     package var keyRing: KeyRing?
     /// Applies an operation to the stored keys and returns the keys to use from now on. If nil, only the keys in memory
     /// change. A thrown error is sent to the requesting node, so it must contain no secrets. Calls are made serially,
@@ -146,7 +146,7 @@ package struct GossipConfiguration: Sendable {
         1_000 + (isEncrypted ? KeyRing.overhead : 0) + (label.isEmpty ? 0 : 2 + label.utf8.count)
     }
 
-    /// A label that is too long is left out; `validate` reports it.
+    /// The label and keys for gossip traffic. A label that is too long is left out here, and `validate` reports it.
     var sealing: Sealing {
         let label = Array(self.label.utf8)
         return Sealing(label: label.count <= Sealing.labelBytesMax ? label : [], ring: self.keyRing)

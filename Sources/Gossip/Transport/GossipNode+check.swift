@@ -1,7 +1,7 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// The checks of `start`, without starting.
+/// Runs the checks that `start` makes, without starting a node.
 extension GossipNode {
     /// Validates a configuration, and logs a warning if other nodes may be unable to reach this one.
     ///

@@ -13,7 +13,7 @@ internal import Darwin
 
 /// A cluster member. This is the module's only entry point.
 ///
-/// It has an event loop of its own, so that no other work of the process makes it look dead.
+/// The node has its own event loop, so that other work in the process cannot delay it and make it appear dead.
 package final class GossipNode: Sendable {
     private let group: MultiThreadedEventLoopGroup
     package let loop: any EventLoop
@@ -67,7 +67,7 @@ package final class GossipNode: Sendable {
         _ onEvent: @escaping @Sendable (MembershipEvent) -> Void
     ) async throws -> GossipNode {
         let loop = group.next()
-        // The first address is enough, as a socket is bound to one.
+        // The first address is enough, because a socket is bound to only one address.
         let bind = try await Resolver.addresses(configuration.bindAddress, configuration.port, loop)[0]
         let shell = try await loop.submit {
             NIOLoopBound(
@@ -192,8 +192,8 @@ package final class GossipNode: Sendable {
         self.loop.execute { self.shell.value.setKeyRing(ring) }
     }
 
-    /// Applies an operation to the keys of all members, including Serf agents. This node goes first. If it fails, no
-    /// other member is asked.
+    /// Applies an operation to the keys of all members, including Serf agents. This node applies the operation first,
+    /// and asks no other member if that fails.
     ///
     /// - Returns: each member's response, after a few seconds at most.
     /// - Throws: `KeyRefusal` if this node refuses, `startedWithoutKeys`, `closed`.

@@ -30,7 +30,7 @@ extension GossipShell {
     ) -> EventLoopFuture<Result<KeyRing, KeyRefusal>> {
         guard let ring = self.sealing.ring else {
             let text = operation == .list ? "Keyring is empty" : "No keyring to modify"
-            // These are the messages of Serf agents, which operators recognise.
+            // Use the same error messages as Serf agents, because operators recognise them.
             return self.loop.makeSucceededFuture(.failure(KeyRefusal("\(text) (encryption not enabled)")))
         }
         guard operation != .list else { return self.loop.makeSucceededFuture(.success(ring)) }

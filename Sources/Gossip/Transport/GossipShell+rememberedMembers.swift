@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// What was last handed to `GossipConfiguration.storeRememberedMembers`, so that it is called for changes only.
+/// What was last passed to `GossipConfiguration.storeRememberedMembers`, so that the callback runs only for changes.
 struct RememberedMemberState {
     /// The value of `GossipCore.rememberedMemberChanges` when the members were last stored or found unchanged.
     var changes = 0

@@ -151,8 +151,8 @@ final class GossipShell {
         }
     }
 
-    /// The address in the form that the socket takes: IPv4 is mapped for an IPv6 socket. nil if the socket cannot reach
-    /// it.
+    /// Converts an address to the form that the socket needs, which for an IPv6 socket means mapping IPv4 addresses.
+    /// Returns nil if the socket cannot reach the address.
     private func reachable(_ address: NodeAddress) -> SocketAddress? {
         switch (self.bindAddress.isIPv4, address.isIPv4) {
         case (true, false): nil

@@ -19,10 +19,10 @@ struct GossipSockets {
     /// How many free TCP ports are tried, as the same number may be taken on UDP.
     private static let attempts = 16
 
-    /// Binds TCP first and UDP to the same number.
+    /// Binds the TCP socket, and then binds the UDP socket to the same port number.
     ///
     /// - Parameters:
-    ///   - address: Port 0 takes a number that is free on both.
+    ///   - address: The address to bind. Port 0 selects a port that is free for both TCP and UDP.
     ///   - prepare: Adds handlers to the channel that accepts streams.
     static func bind(
         _ address: NodeAddress,

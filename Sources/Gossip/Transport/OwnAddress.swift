@@ -33,7 +33,8 @@ struct OwnAddress: Equatable, Sendable {
     ) -> OwnAddress {
         guard bind.isUnspecified else { return Self.evaluate(bind, bind: bind, isEncrypted: isEncrypted) }
         let known = interfaces.filter { bind.canReach($0) && !$0.isUnspecified }
-        // An IPv6 link-local address needs a zone, which others cannot be told. An IPv4 one works on its own network.
+        // Skip IPv6 link-local addresses, because they need a zone identifier, which cannot be advertised. An IPv4
+        // link-local address works on its own network.
         let usable = known.filter { !$0.isLoopback && !($0.isLinkLocal && !$0.isIPv4) }
         let preferred = usable.filter { $0.isIPv4 == bind.isIPv4 } + usable.filter { $0.isIPv4 != bind.isIPv4 }
         let sources = routes.filter { bind.canReach($0) && !$0.isUnspecified }

@@ -74,8 +74,8 @@ enum Resolver {
         return addresses.isEmpty ? .failure(.unreachable("no address found")) : .success(addresses)
     }
 
-    /// The source address this host would use towards another one. Connecting a UDP socket asks the routing table and
-    /// sends nothing.
+    /// The source address that this host would use to reach `target`. It is found by connecting a UDP socket, which
+    /// consults the routing table and sends nothing.
     static func sourceAddress(towards target: NodeAddress) -> NodeAddress? {
         #if canImport(Glibc)
         let type = CInt(SOCK_DGRAM.rawValue)

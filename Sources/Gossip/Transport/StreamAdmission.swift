@@ -43,7 +43,8 @@ struct StreamAdmission: Sendable {
         return self.bytes <= Self.bytesMax && self.sources[key]?.bytes ?? 0 <= Self.bytesOfSourceMax
     }
 
-    /// A host with a public IPv6 address has the whole /64 network around it, so that counts as one source.
+    /// The key under which a source's usage is counted. A host with a public IPv6 address can use its whole /64
+    /// network, so that network counts as one source.
     private static func key(_ source: NodeAddress) -> [UInt8] {
         source.isIPv4 || source.isPrivate ? source.bytes : Array(source.bytes.prefix(8))
     }

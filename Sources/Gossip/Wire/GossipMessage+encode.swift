@@ -49,7 +49,7 @@ extension GossipMessage {
 }
 
 extension PingSource {
-    /// An empty source is left out altogether.
+    /// The number of fields to encode. An empty source has none, and is left out.
     fileprivate var fieldCount: Int { self == PingSource() ? 0 : 3 }
 
     fileprivate func write(_ writer: inout MessagePackWriter) {

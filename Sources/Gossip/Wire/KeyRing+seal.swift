@@ -14,7 +14,8 @@ extension KeyRing {
     /// The number of bytes that encryption adds.
     static let overhead = 1 + Self.nonceBytes + Self.tagBytes
 
-    /// memberlist's encryption versions. The older one pads its content to whole blocks, and is only read here.
+    /// memberlist's encryption versions. The older version pads its content to whole blocks. This node reads it but
+    /// never writes it.
     enum Version: UInt8 {
         case padded = 0
         case plain = 1
@@ -24,7 +25,7 @@ extension KeyRing {
     ///
     /// - Parameters:
     ///   - additional: Data that is authenticated with the content but not included in the result.
-    ///   - nonce: 12 bytes that were never used with this key. Random ones are good for 2³² packets.
+    ///   - nonce: 12 bytes that were never used with this key. Random nonces are safe for up to 2³² packets.
     func seal(_ content: [UInt8], additional: [UInt8], nonce: [UInt8]) -> [UInt8] {
         guard let key = self.keys.first, nonce.count == Self.nonceBytes,
             let box = try? AES.GCM.seal(

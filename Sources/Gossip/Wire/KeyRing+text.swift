@@ -7,7 +7,8 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// Keys in files: base64, one a line, or a JSON array of them as in the keyring file of a Serf agent.
+/// Reads and writes key files. A file has one base64 key per line, or a JSON array of base64 keys like the keyring file
+/// of a Serf agent.
 extension KeyRing {
     /// Reads the content of a file; the first key in it is the primary one.
     ///
@@ -71,7 +72,7 @@ extension KeyRing.Key {
         self.init(bytes: Array(data))
     }
 
-    /// The form of key files, and of Serf's `-encrypt`.
+    /// The key in base64, as used in key files and by Serf's `-encrypt` option.
     package var base64: String { Data(self.bytes).base64EncodedString() }
 
     var bytes: [UInt8] { self.secret.withUnsafeBytes { Array($0) } }

@@ -1,6 +1,6 @@
 /// memberlist's compression: the LZW of GIF, least significant bit first, with 8-bit literals.
 ///
-/// Every member must read it; writing it is optional.
+/// Every member must be able to decompress this format, but need not compress what it sends.
 enum LZW {
     private static let clear = 256
     private static let end = 257
@@ -59,8 +59,8 @@ enum LZW {
         var expansion: [UInt8] = []
         var bits = BitReader(input)
         var width = 9
-        // The code whose table entry is completed by the next code read. Every lower code is defined, and so is this
-        // one once the table is full.
+        // `highest` is the code whose table entry is completed by the next code read. Every lower code is defined, and
+        // `highest` itself is defined once the table is full.
         var highest = Self.end
         var isFull = false
         var last: Int?

@@ -1,7 +1,8 @@
-/// Reads memberlist's msgpack: the old format without bin and str8, though these are accepted too.
+/// Reads memberlist's msgpack. memberlist writes the old format without the bin and str8 types, but those types are
+/// accepted too.
 ///
-/// A cursor over a part of an array. Every length is checked against the end before it is used, so a hostile packet
-/// costs no more than its own size; what runs past the end throws `.truncated`.
+/// The reader is a cursor over a part of an array. Every length is checked against the end before it is used, so a
+/// hostile packet costs no more than its own size. A value that runs past the end throws `.truncated`.
 struct MessagePackReader {
     let bytes: [UInt8]
     private(set) var offset: Int

@@ -94,7 +94,7 @@ enum PacketCodec {
         }
     }
 
-    /// Reads the body of a compress message and takes the size of its content from the budget.
+    /// Decompresses the body of a `compress` message, and subtracts the decompressed size from the budget.
     static func decompress(
         _ reader: inout MessagePackReader,
         _ limits: WireLimits,

@@ -38,7 +38,7 @@ struct StreamDecoder {
 
     private static func unlabelled(_ sealing: Sealing) -> State { sealing.ring == nil ? .start : .frame }
 
-    /// The bytes held, for a budget over all streams.
+    /// The number of buffered bytes, which count towards the memory limit for all streams.
     var bufferedBytes: Int { self.buffer.count }
 
     /// Adds what was read and returns the message once it is complete; nil while more is needed.
@@ -122,7 +122,8 @@ struct StreamDecoder {
         case .pushPull: return .pushPullHeader
         case .user: return .userHeader
         case .ping, .ack, .error, .compress: return .body(MessageType(rawValue: byte) ?? .error)
-        // These two are valid only as the outermost layers. Inside another layer, they are unknown types.
+        // `encrypt` and `hasLabel` are valid only as the outermost layers. Inside another layer, they are unknown
+        // types.
         case .encrypt where !self.isLayerContent: throw .encrypted
         case .hasLabel where !self.isLayerContent: throw .labelled
         default: throw .unknownMessageType(byte)

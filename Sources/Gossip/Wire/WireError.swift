@@ -1,7 +1,7 @@
 /// Why bytes from a peer were not understood.
 ///
-/// A packet or stream that raises one of these is dropped and counted; nothing of it has been acted upon, except the
-/// parts of a compound that came before the bad one.
+/// A packet or stream that causes such an error is dropped and counted. None of its content has been acted upon, except
+/// the parts of a compound message that came before the invalid part.
 package enum WireError: Error, Equatable, Sendable {
     /// The bytes end before the value does; `needed` is the least number of bytes that would let the parser continue. A
     /// stream waits for them, a packet is dropped.

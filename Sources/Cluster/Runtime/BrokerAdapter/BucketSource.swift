@@ -11,7 +11,8 @@ import Protocol
 final class BucketSource: RetainedSource {
     /// How many entries are read at a time.
     private static let entriesMax = 64
-    /// Fewer buckets are not worth a pass over all topics, and are read one by one.
+    /// The number of buckets that one pass over all topics reads. Fewer buckets are not worth a pass, and are read one
+    /// by one.
     private static let groupSize: Int = 32
     /// How many topics a pass examines at a time.
     private static let passStep: Int = 256

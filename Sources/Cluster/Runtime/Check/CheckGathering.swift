@@ -26,7 +26,7 @@ package struct CheckResponse: Hashable, Sendable {
 ///
 /// Owned by the link loop.
 final class CheckGathering {
-    /// More peers than any cluster has. It bounds the memory that a peer's report can use.
+    /// The maximum number of peers in one report. It exceeds any real cluster's size, and bounds the report's memory.
     private static let peersMax = 16_384
 
     private var responses: [CheckResponse]

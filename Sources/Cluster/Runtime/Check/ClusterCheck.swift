@@ -19,7 +19,7 @@ package struct ClusterCheck: Sendable {
 
     /// All states that a node has reported of its own table, by sequence number.
     private struct Origin {
-        /// The number of the latest state in its first report.
+        /// The sequence number of the latest table state in the node's first report.
         var first: UInt64
         var states: [UInt64: TableState] = [:]
     }

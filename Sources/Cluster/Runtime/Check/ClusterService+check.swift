@@ -1,7 +1,7 @@
 import NIOCore
 
 extension ClusterService {
-    /// How long a difference must last to count, and how long a member may take to respond.
+    /// How long members must differ before the check reports the difference.
     private static let gracePeriod = TimeAmount.seconds(2)
     private static let responseTimeout = TimeAmount.seconds(1)
     private static let pause = Duration.milliseconds(100)
@@ -12,7 +12,7 @@ extension ClusterService {
         let deadline = NIODeadline.now() + Self.gracePeriod
         var check = ClusterCheck()
         while true {
-            // Fails only if the loop is gone, and the links with it.
+            // The call fails only if the link loop has shut down, and then there are no links.
             let responses = try? await self.loop.flatSubmit {
                 self.state.value.requests.gatherReports(within: Self.responseTimeout)
             }.get()

@@ -29,7 +29,8 @@ package struct DiskFaultPolicy: Sendable {
 
     package init() {}
 
-    /// Call it once per `interval`, from the start of a fault until it has been called with `.working`.
+    /// Decides what to do about the storage's current health. Call it once per `interval`, from the start of a fault up
+    /// to and including the first check that finds the storage `.working`.
     package mutating func onCheck(_ health: StorageHealth, hasInSyncReplica: Bool) -> Action {
         switch health {
         case .working: return self.refusingChecks.take() == nil ? .none : .acceptReplicas

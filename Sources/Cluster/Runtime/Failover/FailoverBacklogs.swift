@@ -39,7 +39,8 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class FailoverBacklogs {
-    /// How long the other members get to reappear after a partition, and so to receive their backlogs in order.
+    /// How long this node waits for the other members to reappear after a network partition, so that they can receive
+    /// their backlogs in order.
     private static let returnGracePeriod: TimeAmount = .seconds(2)
 
     private unowned let failover: FailoverCoordinator
@@ -208,8 +209,8 @@ final class FailoverBacklogs {
         self.missedDepartures[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnGracePeriod
     }
 
-    /// Reassigns the shares of members that are reported to have left. This includes transmitted QoS 2 records, which
-    /// stay in the backlog of a member that is merely unreachable.
+    /// Reassigns the share group messages of members that are reported to have left. This includes transmitted QoS 2
+    /// records, which stay in the backlog of a member that is merely unreachable.
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
         for (primary, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
@@ -230,8 +231,8 @@ final class FailoverBacklogs {
         }
     }
 
-    /// Reassigns the shares in orphaned backlogs that no promoted replica will take: the restarted member's failover is
-    /// over, or no member has a replica of it.
+    /// Reassigns the share group messages in orphaned backlogs that no promoted replica will inherit, because the
+    /// restarted member's failover is over or no node has a replica of that member.
     private func reassignSharesOfOrphans() {
         let core: FailoverCore = self.failover.core
         for (primary, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {

@@ -8,7 +8,8 @@ extension FailoverCoordinator: PeerRoutePolicy {}
 extension FailoverCoordinator: LinkAdmission {
     var defersLinks: Bool { self.startupCheck != nil }
 
-    /// A replica may contain sessions that had left its primary. They must not be handed out again.
+    /// Whether a promoted replica must still wait for its peers' reports. It may contain sessions that had already
+    /// migrated away from its primary, and must not hand those out again.
     var delaysFirstSync: Bool { self.replacedPrimary != nil && !self.unreportedPeers.isEmpty }
 
     func helloDeferred(_ hello: LinkHello) {

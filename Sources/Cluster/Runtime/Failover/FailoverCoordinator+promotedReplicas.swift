@@ -3,12 +3,12 @@ import LocalBroker
 import Logging
 import NIOCore
 
-/// Connects the links to promoted replicas. A promoted replica takes the place of its primary as if that had restarted:
-/// it inherits the primary's backlog, from the point at which the replica ends.
+/// Connects the links to promoted replicas. A promoted replica takes the place of its primary as if the primary had
+/// restarted: it inherits the primary's backlog, from the point at which the replica ends.
 ///
 /// The primary may be alive behind a network partition. Everything that the promoted replica receives is then kept for
-/// the primary too, and the two are never peers at the same time. With several replicas it is kept in any case, for the
-/// next one that may have to be promoted.
+/// the primary too, and the two are never peers at the same time. If the primary has several replicas, these messages
+/// are always kept, because another replica may have to be promoted.
 extension FailoverCoordinator {
     /// How long a backlog is kept for a promoted replica after its member has restarted without its sessions.
     static let orphanTime = TimeAmount.minutes(1)
@@ -58,9 +58,9 @@ extension FailoverCoordinator {
     /// Whether the link to the peer is up.
     func isLinked(_ peer: String) -> Bool { self.hub.peers[peer]?.outgoing.feed != nil }
 
-    /// A better replica has been promoted. If the primary may be alive, messages are collected for it again, and the
-    /// new promoted replica inherits them from there. If both replicas collected, each would keep the messages for the
-    /// primary.
+    /// Retires a promoted replica because a better one has been promoted. If the primary may be alive, messages are
+    /// collected for the primary again, and the new promoted replica inherits that backlog. If messages were collected
+    /// for both replicas, each would add them to the primary's backlog.
     private func replace(_ promotedReplica: KnownPromotion) {
         RecoveryBranch.promotionReplaced.mark()
         let node = promotedReplica.notice.node
@@ -77,7 +77,7 @@ extension FailoverCoordinator {
 
     /// A promoted replica has ended.
     ///
-    /// - Parameter isDone: all its sessions are on other nodes. Otherwise its primary has them.
+    /// - Parameter isDone: true if all its sessions are on other nodes, and false if its primary has them.
     func onPromotionEnded(_ node: NodeID, isDone: Bool) {
         for (primary, known) in self.core.promotedReplicas where known.standby?.notice.node == node {
             self.core.promotedReplicas[primary]?.standby = nil
@@ -128,7 +128,7 @@ extension FailoverCoordinator {
             self.hub.past.sender.add(sender.counters)
             self.backlogs.makeRedundant(primary.name)
         } else {
-            // The sessions have these messages at their new nodes, so the end of the backlog loses nothing.
+            // The sessions have these messages at their new nodes, so discarding the backlog loses nothing.
             self.hub.absentPeers[name]?.state.onRedirected()
             if let outlet = self.hub.absentPeers[name]?.outlet.take() { self.hub.detach(outlet) }
         }
@@ -165,7 +165,7 @@ extension FailoverCoordinator {
         }
     }
 
-    /// A host that was declared dead is now proven dead.
+    /// Marks the ended promoted replicas of a host as lost, once that host is proven dead and not merely declared dead.
     func losePromotedReplicas(at host: String) {
         for promotedReplica in self.core.promotedReplicas.values
         where promotedReplica.host == host && promotedReplica.isOver {
@@ -253,8 +253,8 @@ extension FailoverCoordinator {
         peer.outgoing.connects == 0 && peer.outgoing.primary == nil && self.hasReplicas(peer.name)
     }
 
-    /// The member restarted before this node learned of its promoted replica. The backlog of its previous process
-    /// belongs to that replica.
+    /// Gives the backlog of a member's previous process to its promoted replica, if the member restarted before this
+    /// node learned of that replica.
     private func reclaim(for primary: NodeID) {
         guard let known = self.core.promotedReplicas[primary], let peer = self.hub.peers[primary.name],
             peer.epoch > primary.epoch,
@@ -267,8 +267,8 @@ extension FailoverCoordinator {
         self.hub.absentPeers[primary.name]?.epoch = primary.epoch
         let controls: [ByteBuffer] = self.hub.absentPeers[primary.name]?.sender?.lastingControls ?? []
         self.hub.memberAlive(name: primary.name, epoch: peer.epoch, address: peer.outgoing.address)
-        // The new process may have requested a marker over its own link, and ignores this node's messages until it
-        // arrives.
+        // The new process may have requested a marker over its own link, and ignores this node's messages until the
+        // marker arrives.
         for body in controls { self.hub.send(control: body, to: primary.name, isLasting: true) }
     }
 
@@ -391,7 +391,7 @@ extension FailoverCoordinator {
     }
 
     /// The routes of sessions that the replica lacks, but that the primary has if it is alive. The likeliest case is a
-    /// session that was migrating there when the primary became unreachable.
+    /// session that was migrating to the primary when the primary became unreachable.
     ///
     /// - Parameter known: the promoted replica's own routes.
     func additionalRoutes(of promotedReplica: LinkPeer, besides known: [TableChange]) -> [TableChange] {
@@ -457,8 +457,8 @@ extension FailoverCoordinator {
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
     }
 
-    /// This node has no routes of the returning member, as when it started during the outage. Until the member's table
-    /// arrives, those of its promoted replica select the messages for it.
+    /// Gives a returning member the routes of its promoted replica until the member's own table arrives. This is needed
+    /// if this node has no routes of the member, for example because it started during the outage.
     private func inheritRoutes(from promotedReplica: String, for primary: NodeID) {
         if let peer = self.hub.peers[promotedReplica] { self.hub.forget(peer) }
         self.hub.collect(forAbsent: promotedReplica)

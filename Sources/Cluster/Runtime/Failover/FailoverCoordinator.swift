@@ -57,7 +57,7 @@ final class FailoverCoordinator {
     var absentAtPartitionEnd: Set<String> = []
     /// The time by which any duplicate sessions that the latest link has revealed must have been merged.
     private var mergeDeadline: NIODeadline = .distantFuture
-    /// Set in a promoted replica that has been without routes to some sessions of other members.
+    /// Whether this node is a promoted replica that at some time lacked the routes to some sessions of other members.
     var hasLackedRoutes: Bool = false
 
     init(_ hub: LinkHub) {
@@ -172,7 +172,8 @@ final class FailoverCoordinator {
         self.updateCondition()
     }
 
-    /// Call it before clients are accepted, and then regularly.
+    /// Tells `FailoverCore` whether this node has an in-sync replica. Call it before clients are accepted, and then
+    /// regularly.
     func checkReplication(now: NIODeadline) {
         if let status = self.replication() {
             self.core.onReplication(isInSync: status.replicaNodes.contains(where: \.isInSync), now: now)
@@ -257,7 +258,8 @@ final class FailoverCoordinator {
         let reachesOwnSessions: Bool = self.promotedReplicas.allSatisfy {
             $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isComplete == true
         }
-        // A table that has not begun to arrive also counts as complete, and a promoted replica gets no stored routes.
+        // Check `isTableCurrent`, because a table that has not begun to arrive also counts as complete, and there are
+        // no stored routes to a promoted replica.
         let hasPromotedTables: Bool = self.promotedReplicas.values.allSatisfy { (known: KnownPromotion) -> Bool in
             guard !known.isOver, let peer: LinkPeer = hub.peers[known.notice.node.name] else { return true }
             return peer.incoming?.isTableCurrent == true

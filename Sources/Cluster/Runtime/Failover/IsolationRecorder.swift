@@ -3,7 +3,7 @@ import LocalBroker
 /// Stores the time since which the node has been serving without any peer. If its data directory turns out to be
 /// retired, only the data from before that time is set aside.
 struct IsolationRecorder {
-    /// Covers the time until a network partition is noticed.
+    /// How far the start of the isolation is backdated, to cover the time until a network partition is noticed.
     private static let detectionSeconds: UInt64 = 60
 
     private var start: IsolationStart?
@@ -17,7 +17,7 @@ struct IsolationRecorder {
         self.hasHadMembers = broker?.storedMemberRecords != nil
     }
 
-    /// Call it before the node accepts clients, and then at every heartbeat.
+    /// Records whether the node is isolated. Call it before the node accepts clients, and then at every heartbeat.
     mutating func update(isLinked: Bool, _ broker: Broker) {
         self.hasHadMembers = self.hasHadMembers || isLinked
         let now = broker.isolationStart(

@@ -14,7 +14,7 @@ import Foundation
 ///
 /// Owned by the link loop.
 final class MemberRecordKeeper {
-    /// How long a member that has returned gets to fetch what was kept for it.
+    /// How long the data that was kept for an absent member remains available after the member has returned.
     private static let catchUpTime: TimeAmount = .hours(1)
     /// How long a new data directory must be in use before it counts as permanent.
     private static let establishTime: TimeAmount = .hours(24)
@@ -104,7 +104,7 @@ final class MemberRecordKeeper {
 
     // MARK: Members
 
-    /// Call it before anything is decided about a new peer.
+    /// Records a member's new process. Call it before anything is decided about the new peer.
     func onProcess(_ node: NodeID) {
         let core: FailoverCore = self.failover.core
         let replicas: [NodeID] =
@@ -141,7 +141,8 @@ final class MemberRecordKeeper {
         self.update()
     }
 
-    /// Call it while the records and the roster still describe the member's previous process.
+    /// Enters a linked member and its data directory in the member register. Call it while the records and the roster
+    /// still describe the member's previous process.
     private func register(_ node: NodeID, directory: DataDirectoryID?, isDurable: Bool) {
         let members = self.failover.members
         members.onPresent(node)

@@ -38,9 +38,9 @@ final class PromotedReplica: Sendable {
 
     /// How long a promoted replica waits for the other nodes' subscriptions before it responds to claims.
     private static let syncTimeMax = TimeAmount.seconds(1)
-    /// Replaces `syncTimeMax` if the promoted replica has wills. A member links with it only after declaring the
-    /// primary dead, and that member's subscribers would otherwise miss the wills. Together with the will barrier, this
-    /// stays below the time for which claims wait for a promoted replica.
+    /// Replaces `syncTimeMax` if the promoted replica has wills. A member links with the replica only after declaring
+    /// the primary dead, and that member's subscribers would otherwise miss the wills. This time plus the will
+    /// barrier's is shorter than the time for which claims wait for a promoted replica.
     private static let syncTimeMaxForWills = TimeAmount.seconds(3)
     /// How long adoption waits for all members to link with the promoted replica. Each member does so once it has
     /// declared the primary dead.
@@ -53,10 +53,10 @@ final class PromotedReplica: Sendable {
     private let broker: Broker
     private let cluster: ClusterService
     private let clients: ClientIndex
-    /// The directory of its storage; nil if that is in memory.
+    /// The directory of the replica's storage; nil if the storage is in memory.
     private let directory: String?
-    /// The tasks that use its event loop; nil once it is stopping. The loop ends with its broker, and nothing may be
-    /// submitted to it afterwards.
+    /// The tasks that use the replica's event loop; nil once the replica is stopping. The loop ends with the broker,
+    /// and nothing may be submitted to it afterwards.
     private let tasks = Mutex<[Task<Void, Never>]?>([])
 
     /// - Parameters:
@@ -80,8 +80,9 @@ final class PromotedReplica: Sendable {
     /// How many sessions are left.
     var sessionCount: Int { self.broker.sessionCount }
 
-    /// The name of a promoted replica, which no member has by accident. It includes the host, because two nodes may
-    /// promote replicas of the same process during a network partition. It stays the same if the host restarts.
+    /// Returns the name of a promoted replica, in a form that no member's name has by accident. The name depends on the
+    /// host, because two nodes may promote replicas of the same process during a network partition. It does not change
+    /// if the host restarts.
     static func name(of primary: NodeID, at host: String) -> String {
         let suffix = "~" + String(primary.epoch, radix: 36) + Self.suffix(ofHost: host)
         var name = primary.name
@@ -98,7 +99,7 @@ final class PromotedReplica: Sendable {
         return "~" + String(hash, radix: 36)
     }
 
-    /// Begins to link with the members. Claims for its clients wait until `serve`.
+    /// Begins to link with the members. Claims for the replica's clients wait until `serve`.
     func begin(with view: View) {
         self.cluster.holdClaims(for: self.clients)
         self.follow(view)
@@ -147,7 +148,7 @@ final class PromotedReplica: Sendable {
         await self.broker.acceptClients()
     }
 
-    /// Hands all sessions and the outbox to its host. Returns when nothing is left, or the task is cancelled.
+    /// Hands all sessions and the outbox to the replica's host. Returns when nothing is left, or the task is cancelled.
     func handOffAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
         if !self.notice.isPrimaryDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInSync } }
         while !Task.isCancelled {
@@ -162,7 +163,7 @@ final class PromotedReplica: Sendable {
 
     /// Closes the storage without deleting it.
     ///
-    /// - Returns: how many messages it has stored since its promotion.
+    /// - Returns: how many messages the replica has stored since its promotion.
     @discardableResult
     func stop() async -> UInt64 {
         let tasks = self.tasks.withLock { $0.take() } ?? []

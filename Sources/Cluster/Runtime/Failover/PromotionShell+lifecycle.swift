@@ -60,7 +60,7 @@ extension PromotionShell {
     private func retry(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
         let primary: NodeID = replica.header.process
         guard !self.isStopping else { return }
-        // The next replica node gets its turn once this one has given up.
+        // After three failures this node gives up, so that the next replica node can promote its replica.
         let yields: Bool = failures >= 3 && self.failover.hasSeveralReplicas(primary.name)
         guard self.promoted[primary]?.isClosing == false, !yields else { return self.onClosed(primary) }
         RecoveryBranch.promotionRetried.mark()
@@ -130,7 +130,7 @@ extension PromotionShell {
         }
     }
 
-    /// - Parameter isDone: all sessions have migrated. Otherwise the primary has them.
+    /// - Parameter isDone: true if all sessions have migrated, and false if the primary has them.
     func close(_ primary: NodeID, isDone: Bool) {
         guard let promoted = self.promoted[primary], !promoted.isClosing, !self.isStopping else { return }
         promoted.isClosing = true
@@ -142,12 +142,14 @@ extension PromotionShell {
 
     private func end(_ promotedReplica: PromotedReplica, isDone: Bool) {
         let notice = promotedReplica.notice
-        // Peers must switch to a returning primary at once. After a completed failover, messages in flight go first.
+        // Announce the end now, because peers must switch to a returning primary at once. After a completed failover,
+        // the announcement waits for the messages in flight.
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes: Bool = !self.isStopping && !isDone
         let replica: StoredReplica? = isDone ? nil : self.promoted[notice.primary]?.replica
-        // The failover of the member's next data directory outranks this one, but has recovered none of its sessions.
+        // A failover of the member's next data directory supersedes this failover but recovers none of its sessions, so
+        // this replica may still be needed.
         let isAwaited =
             self.failover.hasFailedOver(notice.primary)
             && self.failover.members.register.awaitsSessions(of: notice.primary)
@@ -165,8 +167,8 @@ extension PromotionShell {
         }
     }
 
-    /// Records a completed failover, and then deletes its replica. If a crash left neither, the primary could return
-    /// with sessions that have ended since.
+    /// Records a completed failover, and then deletes its replica. If a crash left neither the record nor the replica,
+    /// the primary could return with sessions that have ended since.
     private func complete(_ promotedReplica: PromotedReplica) {
         let primary: NodeID = promotedReplica.notice.primary
         self.announceEnd(of: promotedReplica.notice.node, isDone: true)

@@ -47,7 +47,8 @@ import Support
 /// - The host fails or cannot promote. With several replicas, the next replica node takes its turn (`PromotionOrder`).
 /// - Two replicas are promoted, on different sides of a partition. All nodes choose the same one
 ///   (`FailoverCore.admit`), and the other stops.
-/// - A peer misses the end. The host repeats it on each new link, for its last `endedMax` promoted replicas.
+/// - A peer misses `promotionEnded`. The host repeats that message on each new link, for its last `endedMax` promoted
+///   replicas.
 ///
 /// Owned by the link loop.
 final class PromotionShell {
@@ -86,7 +87,8 @@ final class PromotionShell {
     var core: PromotionCore
     var order: PromotionOrder
     var promoted: [NodeID: Promotion] = [:]
-    /// The promoted replicas that have ended here. A node that was declared dead at the time has not been told.
+    /// The promoted replicas that have ended here. They are remembered for nodes that were declared dead at the time
+    /// and so were not told.
     var ended = Deque<(node: NodeID, isDone: Bool)>()
     private var timer: AlignedTimer?
     var isStopping = false
@@ -188,8 +190,8 @@ final class PromotionShell {
         self.decide()
     }
 
-    /// Another node may have proven the death before this one could. If the address refuses connections, the process is
-    /// dead and not merely unreachable.
+    /// Connects to a lost node's link address. If the connection is refused, the process is dead and not merely
+    /// unreachable. The probe is needed because another node may have proven the death before this node could.
     private func probeForDeath(of node: NodeID, at address: SocketAddress) {
         guard self.hub.mayConnect(to: address) else { return }
         self.hub.open(to: address) { [] }.whenComplete { [weak self] result in
@@ -315,9 +317,10 @@ final class PromotionShell {
             && !self.failover.isPromotedElsewhere(primary, since: self.hostedReplicas.batch(of: primary.name))
     }
 
-    /// The dead primaries for which this node may not be the right one to promote. Either the primary may have chosen
-    /// another replica node before it died, and a member that could know this has not reported yet. Or an earlier
-    /// replica node in its list is merely unreachable, and may be promoting on its side of a partition.
+    /// The dead primaries whose replica another node may be better placed to promote. There are two cases. The primary
+    /// may have chosen another replica node before it died, and a member that could know this has not reported yet. Or
+    /// an earlier replica node in the primary's list is merely unreachable, and may be promoting on its side of a
+    /// partition.
     private var doubtful: Set<NodeID> {
         let unreported = self.failover.unreportedMembers
         return self.core.dead.filter { primary in

@@ -19,7 +19,7 @@ final class RegisterKeeper {
     private var hub: LinkHub { self.failover.hub }
     var register: MemberRegister = MemberRegister()
     private var sent: MemberRegister = MemberRegister()
-    /// Nil if this node has been in a cluster before.
+    /// Chooses the absent member that this new node replaces; nil if this node has been in a cluster before.
     private var replacement: ReplacementChoice?
     /// Until this is set, a member without a link may still be running.
     private var hasFoundLiveMembers: Bool = false

@@ -4,10 +4,10 @@ import NIOCore
 /// The state of a restarted node while it learns whether another node has adopted its stored sessions.
 ///
 /// The node opens no links at first, and refuses its peers' hellos. Each hello carries the failover record for this
-/// node, if there is one. The node discards its sessions if the promoted replica contained everything that it had
-/// acknowledged. A replica that may be stale must have contained everything that it had stored. Otherwise the node
-/// keeps its sessions, and they are merged with those from the replica. The sessions whose clients were connected
-/// become provisional, so that their wills wait for the merge.
+/// node, if there is one. The node discards its sessions if the promoted replica contained everything that the node had
+/// acknowledged or, for a replica that may be stale, everything that the node had stored. Otherwise the node keeps its
+/// sessions, and they are merged with those from the replica. The sessions whose clients were connected become
+/// provisional, so that their wills wait for the merge.
 ///
 /// A replica reports batch 0 if it has been repaired, or was found at startup and was too large to verify. The primary
 /// then keeps its own sessions.
@@ -31,9 +31,9 @@ struct StartupFailoverCheck {
     }
 }
 
-/// Another node has adopted the sessions that this node had stored. A member that does not know this yet would send its
-/// backlog for them here, so its link is refused for a short time. It keeps this node's old routes meanwhile, except
-/// those of share groups.
+/// Records that another node has adopted the sessions that this node had stored. A member that does not know this yet
+/// would send its backlog for them here, so its link is refused for a short time. Meanwhile that member keeps this
+/// node's old routes, except those of share groups.
 struct AdoptionNotice {
     static let timeout = TimeAmount.milliseconds(500)
     /// A promoted replica that is still running may be waiting for a member that its host cannot reach. This node can

@@ -51,7 +51,8 @@ package struct LinkStatistics: Hashable, Sendable {
     package var tableSequence: UInt64 = 0
     package var tableCount = 0
     package var tableDigest: UInt64 = 0
-    /// Whether both links are open, and each node has caught up with what the other had when they were made.
+    /// Whether both links are open, and each node has caught up with the state that the other had when the links
+    /// opened.
     package var isInSync = false
     /// How far the peer's wall clock is ahead of this node's, in milliseconds; nil if the peer has not sent it.
     package var wallLead: Int64?

@@ -47,7 +47,7 @@ final class ClaimBatcher {
 
     func take(_ clientID: String) -> MigrationShell.PendingClaim? { self.pacer.take(clientID) }
 
-    /// Sends the claims that `body` starts together.
+    /// Runs `body`, and sends all claims that it starts in one batch.
     func collect(_ body: () -> Void) {
         self.isCollecting = true
         body()
@@ -105,7 +105,8 @@ final class ClaimBatcher {
 
     // MARK: Peers' claims
 
-    /// Gives one response to each run of claims that do not concern this node, and passes on the others.
+    /// Sends one response for each run of consecutive claims that do not concern this node, and passes the other claims
+    /// to the migration shell.
     func onClaims(_ claims: [MigrationMessage.Claim], from peer: String) throws(LinkError) {
         let shell: MigrationShell = self.shell
         let node: NodeID? = shell.core.id(of: peer)

@@ -8,10 +8,11 @@ extension ClusterService {
     /// How long the number of sessions may stay the same before the handover is abandoned. The remaining sessions may
     /// be about to lose their connections, or to reach other nodes.
     private static let stallMax = TimeAmount.seconds(2)
-    /// How often a session is offered while no other session migrates. A busy node may miss the deadline for its claim.
+    /// The maximum number of times that a session is offered while no other session migrates. Offers are repeated
+    /// because a busy node may miss the deadline for its claim.
     private static let offersMax = 3
 
-    /// Tells the peers of sessions that were created without a claim, so that they look for them here.
+    /// Tells the peers of sessions that were created without a claim, so that the peers look for those sessions here.
     package func announce(_ sessions: [HeldSession]) {
         self.loop.execute {
             let hub: LinkHub = self.state.value.hub
@@ -36,7 +37,7 @@ extension ClusterService {
     ///   - peers: the names of the nodes that should receive them. Those without a link get none.
     ///   - timeout: after this, the sessions that are left stay here, unless sessions or pages of queues are still
     ///     moving.
-    /// - Returns: how many were offered, and how many sessions are left.
+    /// - Returns: how many sessions were offered, and how many are left.
     package func handOffSessions(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
         // Sessions that stay here may outlive this process both on its disk and in its replica.
         self.loop.execute { self.state.value.failover.onDisturbance() }
@@ -52,7 +53,7 @@ extension ClusterService {
                 await self.offer(sessions, to: peers, until: end)
                 changedAt = self.broker.linkLoop.now
             } else {
-                // Fails only if the loop is gone.
+                // The call fails only if the link loop has shut down.
                 try? await self.broker.linkLoop.scheduleTask(in: Self.pause) {}.futureResult.get()
             }
             if self.broker.sessionCount != count {
@@ -99,7 +100,7 @@ extension ClusterService {
             migrations.handOff(sessions, to: peers).cascade(to: over)
         }.whenFailure { over.fail($0) }
         await withTaskCancellationHandler {
-            // Fails only if the loop is gone, and the links with it.
+            // The call fails only if the link loop has shut down, and then there are no links.
             try? await over.futureResult.get()
         } onCancel: {
             over.succeed()

@@ -2,7 +2,7 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Starts this node's claims, when `ClaimQueue` lets them.
+/// Starts this node's claims when `ClaimQueue` allows it.
 extension MigrationShell {
     struct PendingClaim {
         var claim: SessionClaim
@@ -19,7 +19,8 @@ extension MigrationShell {
         let source = claim.isNew && !claim.discards ? self.core.directory.holders(of: claim.clientID)?.last : nil
         let pending: PendingClaim = PendingClaim(claim: claim, source: source)
         guard self.broker.hasRecentWill(of: claim.clientID) else { return self.batcher.add(pending) }
-        // The claim then follows the will on every link, so a peer's response confirms the will too.
+        // Wait until the will has left the shards. The claim then follows the will on every link, so a peer's response
+        // confirms the will too.
         self.broker.drainShards { [weak self] in self?.batcher.add(pending) }
     }
 
@@ -37,7 +38,8 @@ extension MigrationShell {
         if claim.isNew { self.start(pending) } else { self.startOrQueue(pending) }
     }
 
-    /// Starts a client's claim now if it is waiting. Two claims to one session can be ranked only if both have started.
+    /// Starts a client's claim now if the claim is queued. Two claims to one session can be ranked only if both have
+    /// started.
     func expedite(_ clientID: String) {
         if let pending = self.queue.take(clientID) ?? self.batcher.take(clientID) { self.start(pending) }
     }

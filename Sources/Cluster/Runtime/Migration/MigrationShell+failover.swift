@@ -23,7 +23,7 @@ extension MigrationShell {
             if self.isInReplica(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
             self.expedite(claim.clientID)
             if !claim.isTransfer { self.reportReplicas(claim, peer) }
-        // The failover has finished, so that replica is obsolete.
+        // Ignore a report of a replica whose failover has finished, because that replica is obsolete.
         case .replica(_, let primary) where self.failover.hasFailedOver(primary): return
         case .handedOff(_, let holder) where self.failover.hasFailedOver(holder): return
         case .promotedReplica(let notice): self.failover.onPromotion(notice, at: peer)
@@ -95,7 +95,7 @@ extension MigrationShell {
         session.redirectResidual(done)
     }
 
-    /// Defers other nodes' claims for these clients until `releaseClaims`, and then until their wills have been
+    /// Defers other nodes' claims for these clients until `releaseClaims` is called and the clients' wills have been
     /// delivered.
     func actAsPromotedReplica(for clients: ClientIndex) {
         self.heldClaims = []

@@ -12,8 +12,8 @@ import Support
 /// messages that the newer session lacks, except those that a ledger excludes and QoS 2 messages that the client has
 /// already received.
 ///
-/// Both kinds of claims are transfers. No client has connected, so they neither trigger a promotion nor release a
-/// postponed will.
+/// The claims for merges and for adoptions are both transfers. No client has connected, so they neither trigger a
+/// promotion nor release a postponed will.
 extension MigrationShell {
     /// The link to a peer other than a promoted replica is up.
     func onMemberLinked(_ peer: String) {
@@ -26,7 +26,7 @@ extension MigrationShell {
         self.endedSessions.notify(peer)
         self.core.bypass.onListBegun(for: peer)
         let bound = NIOLoopBound(self, eventLoop: self.loop)
-        // This fails only if the loops are gone, and the links with them.
+        // The future fails only if the event loops have shut down, and then there are no links.
         self.broker.heldSessions().whenSuccess { sessions in
             // A session without an epoch is still arriving. Its claim or its adoption announces it.
             for message in MigrationMessage.owned(all: sessions.filter { $0.epoch > 0 }) {
@@ -60,7 +60,7 @@ extension MigrationShell {
                 bound.value.merge(claim, peer)
             case .older(let own): bound.value.hub.send(control: MigrationMessage.owned([own]).encode(), to: peer)
             case .later:
-                // A peer that returns announces its sessions again.
+                // Do not retry if the peer is gone, because it announces its sessions again when it returns.
                 guard bound.value.hub.peers[peer] != nil else { return }
                 let first: NIODeadline = since ?? bound.eventLoop.now
                 bound.value.mergeRetries.add([peer, session.clientID], since: first) { [weak shell = bound.value] in

@@ -46,7 +46,8 @@ extension MigrationShell {
         }
     }
 
-    /// The source takes the session back, together with these backlogs.
+    /// Forgets the backlogs that came from `source` for this claim, because the source takes them back with the
+    /// session.
     func dropEarlyResiduals(of claim: UInt64, from source: String) {
         let others: [ReceivedResidual] = self.earlyResiduals[claim, default: []].filter { $0.source.name != source }
         self.earlyResiduals[claim] = others.isEmpty ? nil : others

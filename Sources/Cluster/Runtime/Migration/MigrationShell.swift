@@ -22,10 +22,10 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     var freeDiskBytes: @Sendable () -> Int? = { nil }
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
-    /// The broker retains the observer. Until the first peer is attached, `ClusterHost.onFirstPeer` does.
+    /// The broker retains this observer, or `ClusterHost.onFirstPeer` does until the first peer is attached.
     private unowned let routes: RouteObserver
     private var slots: [String: PeerSlot] = [:]
-    /// The last peer that used each slot. A promoted replica inherits its primary's.
+    /// The last peer that used each slot. A promoted replica inherits its primary's slot.
     private var names: [PeerSlot: String] = [:]
     private lazy var markers = MarkerScheduler(name: self.hub.configuration.name, broker: self.broker) { [weak self] in
         self?.sendMarkers($0)
@@ -139,8 +139,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
             self.failover.promotions?.onLinkUp(peer)
             return self.onMemberLinked(peer)
         }
-        // A promoted replica waits for `failoverRecords`, so that must follow the list of its sessions that have
-        // migrated here.
+        // A promoted replica waits for the `failoverRecords` message, so that message must follow the list of the
+        // replica's sessions that have migrated here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
         if let promotions = self.failover.promotions {
             promotions.onLinkUp(peer)
@@ -159,7 +159,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         let promise = self.loop.makePromise(of: Void.self)
         self.onOffersOver?.succeed()
         self.onOffersOver = promise
-        // Clients may have claimed some of them since the list was made.
+        // Clients may have claimed some of the sessions since the list was made.
         let sessions = sessions.filter { self.broker.hasSession(of: $0.clientID) }
         self.carryOut(self.core.offer(sessions, to: peers, now: self.loop.now))
         return promise.futureResult

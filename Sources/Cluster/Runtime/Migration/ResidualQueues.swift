@@ -16,9 +16,9 @@ import Support
 /// redirected messages even before their sender's marker, if they have identities.
 ///
 /// A client can have several residual queues. After a restart or failover, the broker loads the client's latest
-/// ordinary session, or else its latest residual queue, and appends the messages of the others. A residual queue is not
-/// loaded later than the session expiry interval plus one hour after the migration, or after its backlog began to
-/// arrive.
+/// ordinary session, or else its latest residual queue, and appends the messages of the others. A residual queue is no
+/// longer loaded once the session expiry interval plus one hour has passed since the migration, or since its backlog
+/// began to arrive.
 ///
 /// Owned by the link loop.
 final class ResidualQueues {
@@ -61,7 +61,7 @@ final class ResidualQueues {
 
     // MARK: Events
 
-    /// Call it before `DepartingSession.leave`.
+    /// Prepares the residual queue of a session that is about to leave. Call it before `DepartingSession.leave`.
     func willLeave(_ key: ClaimKey, keepsRoutes: Bool) {
         if self.shell.core.isAtResidualRouteLimit, self.shell.loop.now >= self.nextLimitWarning {
             self.nextLimitWarning = self.shell.loop.now + .minutes(1)

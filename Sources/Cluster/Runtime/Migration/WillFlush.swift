@@ -5,7 +5,7 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class WillFlush {
-    /// Half of the time that a claim waits for its response.
+    /// How long to wait for the peers to confirm the will. It is half of the time that a claim waits for its response.
     private static let timeout: TimeAmount = .milliseconds(500)
 
     private unowned let hub: LinkHub

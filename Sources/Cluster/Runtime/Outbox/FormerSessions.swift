@@ -3,7 +3,7 @@ import LocalBroker
 import NIOCore
 
 /// Collects the messages for the sessions that a member had before it restarted, while an unreachable node may have
-/// adopted them. No subscription table that this node can see has their filters then.
+/// adopted them. In that situation, their filters are in no subscription table that this node can see.
 ///
 /// Owned by the link loop.
 final class FormerSessions: OutletBacking {

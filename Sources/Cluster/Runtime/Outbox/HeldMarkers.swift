@@ -23,7 +23,8 @@ struct HeldMarkers {
 
     /// Removes the markers that need not wait any longer, and returns the closures that send them.
     ///
-    /// - Parameter isMerging: the messages wait for a merge, so no merge may wait for them.
+    /// - Parameter isMerging: whether a merge is running. The delayed messages wait for merges, so a marker that a
+    ///   merge may need is released.
     mutating func takeDue(isMerging: Bool, now: NIODeadline) -> [() -> Void] {
         let isDue: (Marker) -> Bool = { !$0.lane.isCatchingUp || now >= $0.deadline || isMerging && $0.mayBeForMerge }
         defer { self.markers.removeAll(where: isDue) }

@@ -12,7 +12,8 @@ struct InterruptedAdoptions {
     /// The promoted replicas whose backlogs do not expire, and their hosts.
     private var retained: [String: String] = [:]
 
-    /// Call it after the host's links have ended, and before those of its promoted replicas do.
+    /// Retains the backlogs of a lost host's promoted replicas. Call it after the host's links have ended, and before
+    /// the links of its promoted replicas end.
     ///
     /// - Parameter routes: the stored filters, which replace a subscription table that has not arrived.
     mutating func onLost(_ host: String, failover: FailoverCoordinator, routes: StoredRoutes) {

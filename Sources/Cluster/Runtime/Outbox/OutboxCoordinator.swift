@@ -86,7 +86,7 @@ final class OutboxCoordinator {
 
     // MARK: Starting
 
-    /// Call it once the sessions are loaded, and before links are opened.
+    /// Restores the stored outbox. Call it once the sessions are loaded, and before links are opened.
     func restore() {
         guard let stored: StoredOutbox = self.queue.storage.takeLoaded() else { return }
         self.queue.restore(stored.segments)
@@ -197,9 +197,9 @@ final class OutboxCoordinator {
         }
     }
 
-    /// The links are done with an outlet.
+    /// Decides whether the outbox keeps an outlet that the links no longer use.
     ///
-    /// - Returns: whether it must continue to collect messages.
+    /// - Returns: whether the outlet must continue to collect messages.
     func retains(_ outlet: PeerOutlet) -> Bool {
         guard let lane: OutboxLane = outlet.lane, self.isStarted else { return false }
         if self.hub.isStopping {
@@ -263,7 +263,8 @@ final class OutboxCoordinator {
 
     /// Delivers messages to the sessions that used to be at `primary`.
     ///
-    /// - Parameter isOrphaned: neither that process nor its next one will receive them directly.
+    /// - Parameter isOrphaned: whether neither `primary` nor its node's next process will receive the messages
+    ///   directly.
     func redirect(_ records: ByteBuffer, of primary: NodeID, isOrphaned: Bool) {
         self.queue.append(records, SegmentProgress(for: primary, isOrphaned ? .abandoned : .confirmed))
     }
@@ -354,7 +355,8 @@ final class OutboxCoordinator {
         if gaps.isEmpty { self.routes.sweep(self.hub.peers.values) }
         let hasMessages: Bool = !self.queue.segments.isEmpty
         if hasMessages || self.members.expectsRedirections { self.failover.onDisturbance() }
-        // With gaps, a peer keeps its messages after sending them.
+        // Expect a peer's backlog only if there are no gaps, because otherwise the peer keeps its messages after
+        // sending them.
         self.router.setExpectsBacklog(gaps.isEmpty && self.members.expectsRedirections)
         self.members.report(hasMessages: hasMessages)
         self.sender.resume(gaps: gaps)

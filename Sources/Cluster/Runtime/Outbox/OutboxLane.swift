@@ -60,7 +60,7 @@ final class OutboxLane: OutletBacking {
         // Store the records now, because no publisher waits for a will, so nothing else would cause a will to be
         // stored.
         if self.outlet.isAbsent, self.outlet.awaitedUntil == nil { self.storeTracked() }
-        // Divert at three quarters of the link's limit, which is above the half at which backpressure begins.
+        // Divert messages at three quarters of the link's limit. Backpressure begins earlier, at half of that limit.
         if self.linkBytes > self.linkBytesMax / 4 * 3 {
             self.storeTracked()
             self.outlet.isDiverted = true
@@ -162,7 +162,7 @@ final class OutboxLane: OutletBacking {
         self.lastPosition = self.outlet.appended
     }
 
-    /// Stops storing. The segments are left to be assigned again.
+    /// Stops storing the outlet's messages, and detaches the lane's segments so that they are assigned again.
     func deactivate() {
         self.outlet.backing = nil
         self.outlet.isDiverted = false

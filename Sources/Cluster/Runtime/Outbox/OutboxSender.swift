@@ -8,7 +8,8 @@ import NIOCore
 final class OutboxSender {
     /// How much is read at a time, and how much may be redirected and not yet handed over.
     private static let windowBytes: Int = 1 << 20
-    /// A slow or full queue accepts twice this much beyond its limit, so a smaller outbox need not wait for it.
+    /// The largest outbox that is sent without waiting for slow or full subscriber queues. Such a queue accepts twice
+    /// this many bytes beyond its limit.
     private static let unpacedBytesMax: Int = 32 << 20
 
     private unowned let hub: LinkHub

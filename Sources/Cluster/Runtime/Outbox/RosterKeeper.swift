@@ -23,8 +23,8 @@ final class RosterKeeper {
     private var recoveredAt: [NodeID: NIODeadline] = [:]
     private var lastReport: OutboxReport?
     private var peersWithMessages: Set<String> = []
-    /// By peer, the released members that it does not report as absent. They may only have been unreachable from here,
-    /// and have received sessions since.
+    /// For each peer, the released members that the peer does not report as absent. Those members may only have been
+    /// unreachable from this node, and may have received sessions since.
     private var doubted: [String: (members: Set<String>, until: NIODeadline)] = [:]
 
     init(_ failover: FailoverCoordinator, storage: OutboxStorage) {

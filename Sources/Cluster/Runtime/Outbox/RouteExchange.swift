@@ -7,7 +7,8 @@ import Support
 /// Owned by the link loop.
 final class RouteExchange {
     private struct Request {
-        /// The request or its response is lost if either connection changes.
+        /// Identifies the incoming connection, as `outgoing` does the outgoing one. The request or its response is lost
+        /// if either connection changes.
         var incoming: UInt64
         var outgoing: UInt64 = 0
         var members: Set<NodeID> = []
@@ -67,7 +68,7 @@ final class RouteExchange {
         }
     }
 
-    /// The members of which this node knows only their entries in the register.
+    /// The members that this node knows only from their entries in the register.
     private func unseen(in register: MemberRegister) -> [NodeID] {
         register.entries.compactMap { name, entry in
             let isKnown =

@@ -53,7 +53,7 @@ final class StoredRoutes {
         }
     }
 
-    /// Calls `body` once the filters noted so far are written, or that has failed.
+    /// Calls `body` once the filters noted so far have been written, or the write has failed.
     func whenWritten(_ body: @escaping () -> Void) {
         guard self.written < self.added else { return body() }
         self.storage.afterWrite { [added] in

@@ -3,8 +3,8 @@ package import NIOCore
 
 /// Starts and stops replication, both of this node's storage and of the replicas that it holds for others.
 extension ClusterService {
-    /// How long a stopping node waits for its replicas. It exceeds the time after which an unresponsive one is given
-    /// up.
+    /// How long a stopping node waits for its replicas. It exceeds the time after which a primary stops waiting for an
+    /// unresponsive replica node.
     private static let replicationTimeMax = TimeAmount.seconds(3)
 
     /// Sets up replication of the broker's storage, and opens the replicas that an earlier process has stored.
@@ -38,7 +38,7 @@ extension ClusterService {
     /// Promotes the stored replicas of absent members, and returns when that is done or at the timeout. Call it after
     /// discovering the other members, and before serving clients.
     package func promoteStoredReplicas(within timeout: TimeAmount) async {
-        // Fails only if the loop is gone.
+        // The call fails only if the link loop has shut down.
         try? await self.loop.flatSubmit {
             self.state.value.failover.promotions?.promoteStored(within: timeout)
                 ?? self.loop.makeSucceededVoidFuture()
@@ -50,14 +50,14 @@ extension ClusterService {
         await self.run { self.state.value.replication?.inSync.isEmpty == false } ?? false
     }
 
-    /// Stops or resumes storing replicas for other nodes. Those that exist stay on the disk.
+    /// Stops or resumes storing replicas for other nodes. Existing replicas stay on the disk.
     package func setRefusesReplicas(_ refuses: Bool) async {
         await self.run { self.state.value.failover.hostedReplicas?.isRefusing = refuses }
     }
 
     /// Stops the promoted replicas. Their data stays on disk for the next start.
     func endPromotedReplicas() async {
-        // Fails only if the loop is gone, and the links with it.
+        // The call fails only if the link loop has shut down, and then there are no links.
         let active = try? await self.loop.submit { self.state.value.failover.promotions?.stop() }.get()
         for promotedReplica in active?.promotedReplicas ?? [] { await promotedReplica.stop() }
         for ending in active?.endings ?? [] { await ending.value }
@@ -66,7 +66,7 @@ extension ClusterService {
     /// Waits until this node's replicas have everything that is stored, closes the connections to them, and then closes
     /// the replicas of other nodes. Call it when the links are closed.
     func endReplication() async {
-        // These fail only if the loop is gone, and the links with it.
+        // These calls fail only if the link loop has shut down, and then there are no links.
         try? await self.broker.whenStored(within: Self.replicationTimeMax).get()
         let stores = try? await self.loop.submit {
             self.state.value.replication?.stop()
@@ -138,7 +138,7 @@ extension ClusterService.Links {
         self.failover.updateCondition()
     }
 
-    /// Tells other primaries to stop waiting for this node. Its own replica nodes stay until the end.
+    /// Tells other primaries to stop waiting for this node. This node keeps its own replica nodes until it has stopped.
     func beginEndingReplication() {
         // Sessions store their ledgers when the replicas are lost. Make them do so now, so that the last batch includes
         // the ledgers.

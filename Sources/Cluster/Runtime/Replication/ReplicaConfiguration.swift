@@ -52,8 +52,8 @@ extension ReplicaConfiguration {
     /// The names of the tags that `tags` may have.
     package static let tagNames = [Self.countTag, Self.zoneTag, Self.storageTag, Self.lastBootEpochTag]
 
-    /// Whether a message is as safe on its publisher's node as in a replica. With a data directory it is not, because
-    /// that node keeps it only in memory.
+    /// Whether a message is as safe on its publisher's node as in a replica. This is false if this node has a data
+    /// directory, because the publisher's node keeps the message only in memory.
     var publisherCopySuffices: Bool {
         self.count == 1 && !self.hasStorage && self.zone == nil && self.withoutReplica == .degrade
     }

@@ -54,7 +54,8 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var lacksZones: Bool = false
     package var replicas: [HostedReplica] = []
     package var promotedReplicas: [PromotedReplica] = []
-    /// The messages that were acknowledged while no replica was in sync, and for how many seconds none was.
+    /// The number of messages that were acknowledged while no replica was in sync, and the total seconds without an
+    /// in-sync replica.
     package var unsafeAcknowledgements: UInt64 = 0
     package var unreplicatedSeconds: UInt64 = 0
     /// Messages for the persistent sessions of unreachable nodes that are only in this node's memory.

@@ -17,7 +17,7 @@ final class VolumeReporter {
         self.failover = failover
     }
 
-    /// Call it at every heartbeat.
+    /// Measures the replicas if they have changed or `idleInterval` has passed. Call it at every heartbeat.
     func update() {
         guard let broker = self.failover.broker, broker.hasQueueSpace,
             let hostedReplicas = self.failover.hostedReplicas,

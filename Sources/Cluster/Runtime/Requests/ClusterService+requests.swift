@@ -14,7 +14,7 @@ extension ClusterService {
         of name: String? = nil,
         within timeout: TimeAmount? = nil
     ) async -> [PeerResponse] {
-        // Fails only if the loop is gone, and the links with it.
+        // The call fails only if the link loop has shut down, and then there are no links.
         let responses = try? await self.loop.flatSubmit {
             self.state.value.requests.query(request, of: name.map { [$0] }, within: timeout ?? Self.responseTimeout)
         }.get()
@@ -27,7 +27,7 @@ extension ClusterService {
         of name: String,
         within timeout: TimeAmount
     ) async -> PeerResponse.Outcome {
-        // Fails only if the loop is gone, and the links with it.
+        // The call fails only if the link loop has shut down, and then there are no links.
         let responses: [PeerResponse]? = try? await self.loop.flatSubmit {
             self.state.value.requests.query(request, of: [name], within: timeout, usesFullTimeout: true)
         }.get()

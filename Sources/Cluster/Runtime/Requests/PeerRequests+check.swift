@@ -1,8 +1,8 @@
 import DunlinClusterCore
 import NIOCore
 
-/// Collects the reports of all nodes for a check. Requests use the links, so only members are asked, with the links'
-/// protection.
+/// Collects the reports of all nodes for a check. The requests travel over the links, so they reach only members and
+/// have the links' authentication and encryption.
 extension PeerRequests {
     /// Asks every member once.
     ///

@@ -1,7 +1,8 @@
 import DunlinClusterCore
 import NIOCore
 
-/// Sends administrative requests and consistency checks to peers, collects the responses, and responds to theirs.
+/// Sends administrative requests and consistency checks to peers, collects the responses, and responds to the peers'
+/// requests.
 ///
 /// Owned by the link loop.
 final class PeerRequests: LinkRequestHandler {
@@ -93,7 +94,7 @@ final class PeerRequests: LinkRequestHandler {
     private func finish(_ number: UInt64) {
         guard let request = self.requests.removeValue(forKey: number) else { return }
         guard self.fullTimeoutRequests.remove(number) == nil else { return request.finish() }
-        // Names of peers that are gone are not kept.
+        // Remember the peers that did not respond, and drop the names of peers that are gone.
         self.unresponsivePeers = self.unresponsivePeers.union(request.unresponsive).filter { self.hub.peers[$0] != nil }
         request.finish()
     }
@@ -105,7 +106,8 @@ final class PeerRequests: LinkRequestHandler {
         self.finishIfComplete(number)
     }
 
-    /// Responds in parts, which other frames may separate. Requests beyond `requestsMax` get no response.
+    /// Responds to a peer's request. The response is sent in parts, with other frames possibly between them. Requests
+    /// beyond `requestsMax` get no response.
     func onRequest(_ request: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
         guard let responder = self.responder, link.openRequests < Self.requestsMax else { return }
         link.openRequests += 1

@@ -51,7 +51,8 @@ protocol PeerLifecycle: AnyObject {
     /// Whether another peer has taken the place of this process.
     func isReplaced(_ node: NodeID) -> Bool
 
-    /// Whether an outbox stores what absent peers' persistent sessions need, and counts what it discards.
+    /// Whether this node has an outbox, which stores the messages for absent peers' persistent sessions and counts
+    /// those that it discards.
     var hasOutbox: Bool { get }
 
     /// Called once per heartbeat interval, after expired peers have been dropped.

@@ -2,7 +2,7 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// What one event loop needs to do jobs for the links. Owned by that loop.
+/// The per-loop state for running the links' jobs. Owned by that event loop.
 final class LinkWorker {
     let shard: Int
     let codec: ZstdSegmentCodec = ZstdSegmentCodec()
@@ -15,7 +15,8 @@ final class LinkWorker {
 @available(*, unavailable)
 extension LinkWorker: Sendable {}
 
-/// Runs the links' jobs on all of a node's event loops. A job has no side effects, so it can run anywhere, and twice.
+/// Runs the links' jobs on all of a node's event loops. A job has no side effects, so it can run on any loop, and more
+/// than once.
 ///
 /// Owned by the link loop.
 final class LinkWorkers {
@@ -30,7 +31,7 @@ final class LinkWorkers {
     /// The number of jobs that were given to other loops.
     private(set) var offloadedCount: UInt64 = 0
 
-    /// Nil if there is only one loop.
+    /// Returns nil if there is only one loop.
     ///
     /// - Parameter loops: the shards' loops, starting with the link loop.
     init?(loops: [any EventLoop], broker: Broker?, limits: OffloadLimits) {

@@ -26,7 +26,8 @@ final class OrderedJobs<Output: Sendable> {
     private var isTimerArmed: Bool = false
     private var usesOtherLoops: Bool = true
 
-    /// - Parameter onReady: called when a result that `next` was waiting for has arrived; never from within a method.
+    /// - Parameter onReady: called when a result that `next` was waiting for has arrived. It is never called
+    ///   synchronously from a method of this object.
     init(workers: LinkWorkers, onReady: @escaping () -> Void) {
         self.workers = workers
         self.onReady = onReady

@@ -16,7 +16,7 @@ final class ParallelMatcher {
     }
 
     private static let groupBytes: Int = 64 << 10
-    /// The size of the shortest record with its length.
+    /// The size of the shortest record, including its length prefix.
     private static let recordBytesMin: Int = 5
 
     private let broker: Broker

@@ -6,8 +6,8 @@ import Support
 /// Relaying for members that are alive and cannot reach each other. This node asks others to relay its links, and
 /// relays theirs.
 extension LinkHub {
-    /// The members that can be asked to relay a link to another one, sorted by name. Each has a direct link from this
-    /// node.
+    /// The members that can be asked to relay a link to the named peer, sorted by name. This node has a direct link to
+    /// each of them.
     func relays(for name: String) -> [OutgoingLink] {
         self.peers.values.map(\.outgoing)
             .filter { $0.name != name && $0.phase == .up && $0.via == nil }

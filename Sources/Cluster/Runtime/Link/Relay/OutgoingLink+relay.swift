@@ -47,9 +47,9 @@ extension OutgoingLink {
         }
     }
 
-    /// The peer appears to be dead. That is certain if a different process has responded under its name. If its address
-    /// only refuses connections, a firewall may be the cause, so relays are asked, and the peer is dead if none reaches
-    /// it either.
+    /// Handles evidence that the peer is dead. The death is certain if a different process has responded under the
+    /// peer's name. If the peer's address only refuses connections, a firewall may be the cause, so relays are asked,
+    /// and the peer is dead if no relay reaches it either.
     func onProofOfDeath(isCertain: Bool) {
         guard !isCertain else { return self.hub.confirmDead(name: self.name, epoch: self.epoch) }
         let deadline = self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.deathCheckMax) {
@@ -130,7 +130,7 @@ extension OutgoingLink {
 
     /// A connection is open. A direct one replaces a relayed one, and never the other way round.
     ///
-    /// - Returns: whether the link begins on it at once.
+    /// - Returns: whether the link begins on the new connection at once.
     func switchToDirect(for handler: OutgoingLinkHandler, _ channel: any Channel) -> Bool {
         if handler.via == nil {
             self.dialing = nil

@@ -10,7 +10,7 @@ final class RelayInitiator: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// The relay's response is short.
+    /// The maximum size of the relay's response, which is a short frame.
     private static let frameBytesMax = 64
 
     let relay: String

@@ -72,7 +72,7 @@ enum LinkHandshakeFailure {
         return Self.describe(reason, kind, other: "peer")
     }
 
-    /// The acceptor closed the connection after an unprotected hello.
+    /// The explanation for an acceptor that closed the connection after a hello without TLS.
     static let noResponse =
         """
         the peer closed the connection without responding; if it uses a cluster key or link certificates, start this \

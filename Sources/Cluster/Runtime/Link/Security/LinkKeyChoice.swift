@@ -17,7 +17,8 @@ struct LinkKeyChoice: Hashable, Sendable {
         return true
     }
 
-    /// A link is up, or failed for another reason. The next one begins with the first key.
+    /// Makes the next attempt begin with the first key. Call it when a link is up, or has failed for a reason other
+    /// than an unknown key.
     mutating func reset() {
         self.index = 0
     }

@@ -1,7 +1,7 @@
 import DunlinClusterCore
 import NIOCore
 
-/// What the first bytes of a connection are.
+/// The kind of data with which a connection begins.
 enum LinkPreamble: Hashable, Sendable {
     /// A TLS handshake.
     case handshake
@@ -12,7 +12,7 @@ enum LinkPreamble: Hashable, Sendable {
     /// - Returns: nil if no byte has arrived yet.
     static func classify(_ bytes: ByteBuffer) -> LinkPreamble? {
         guard let first = bytes.getInteger(at: bytes.readerIndex, as: UInt8.self) else { return nil }
-        // A TLS handshake begins with 22. A hello begins with its length, which is larger.
+        // A TLS handshake begins with the byte 22. A hello begins with its length, which is greater than 22.
         if first == 22 { return .handshake }
         // The magic number follows the length, of one or two bytes, and the type.
         let isHello = [2, 3].contains { bytes.getInteger(at: bytes.readerIndex + $0) == LinkProtocol.magic }

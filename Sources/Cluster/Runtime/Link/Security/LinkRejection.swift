@@ -13,7 +13,7 @@ final class LinkRejection: Sendable {
     func update(from hub: LinkHub) {
         let epoch: UInt64 = hub.configuration.epoch
         let isLinked: Bool = hub.peers.values.contains(where: { $0.outgoing.phase == .up })
-        // A peer that dies can interrupt one handshake.
+        // Require more than one failure, because a peer that dies can interrupt a single handshake.
         let hasFailed: Bool = hub.peers.values.contains(where: { $0.outgoing.failedHandshakes > 1 && $0.epoch < epoch })
         self.state.store(hasFailed && !isLinked, ordering: .relaxed)
     }

@@ -11,12 +11,14 @@ struct AbsentPeer {
     /// last restart.
     var routes: [TableChange] = []
     var hasOldRoutes = false
-    /// The share groups that its promoted replica has announced; nil if this node has not seen that table.
+    /// The share groups that the member's promoted replica has announced; nil if this node has not seen that replica's
+    /// table.
     var replicatedGroups: Set<[UInt8]>?
-    /// Its backlog of unacknowledged messages; nil if there has been no link to it since this node started.
+    /// The member's backlog of unacknowledged messages; nil if there has been no link to the member since this node
+    /// started.
     var sender: LinkSender?
-    /// Where the broker collects messages for the member, if it does, and how many messages the sender had taken before
-    /// that outlet began to count.
+    /// The outlet in which the broker collects messages for the member, if any. `takenBefore` is how many messages the
+    /// sender had taken before that outlet began to count.
     var outlet: PeerOutlet?
     var takenBefore: UInt64 = 0
     var state = AbsentPeerState()

@@ -13,7 +13,8 @@ final class ConnectionAnnouncer {
     private let countMax: Int
     private var cursor: ConnectionCursor
     private var sentSerial: UInt64
-    /// Receipts only grow, so their sum shows whether any has changed.
+    /// The sum of the serial numbers last reported to the peer. They only grow, so the sum shows whether any has
+    /// changed.
     private var sentReceiptSum: UInt64 = 0
 
     /// - Parameter serial: how much of this node's log the peer has.
@@ -33,7 +34,7 @@ final class ConnectionAnnouncer {
         let end: UInt64 = self.cursor.relayEnd(before: occasion, peers: self.hub.peers.count)
         if end != self.cursor.relayed {
             try self.sendRelayed(through: end)
-            // Another shard may have just replaced one of those entries with a direct one.
+            // Another shard may have just replaced a relayed entry with a direct one, so send the direct entries again.
             try self.sendDirect()
         }
         if occasion == .heartbeat { try self.sendProgress() }
@@ -57,7 +58,7 @@ final class ConnectionAnnouncer {
         }
     }
 
-    /// Tells the peer where to resume after a reconnect, and what it need not relay.
+    /// Tells the peer where to resume after a reconnect, and which entries it need not relay to this node.
     private func sendProgress() throws(LinkError) {
         var page: ConnectionPage = ConnectionPage(connections: [], serial: self.cursor.relayed)
         let sum: UInt64 = self.hub.peers.values.reduce(0) { $0 &+ $1.connections.direct.serial }

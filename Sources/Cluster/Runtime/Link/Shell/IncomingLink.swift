@@ -265,7 +265,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func onControl(_ body: ByteBuffer, from peer: LinkPeer) throws(LinkError) {
-        // Nothing waits for claims and their responses to be acknowledged, so that can wait for the next heartbeat.
+        // Nothing waits for the acknowledgement of claims and their responses, so it is left to the next heartbeat.
         if !RecordBatch(control: body).isClaimBatch { self.unacknowledged += 1 }
         switch try peer.receiver.onBatch(sequenced: 1) {
         case .take:
@@ -275,8 +275,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
     }
 
-    /// Publishes a numbered batch. Messages that must be stored are acknowledged only once they are, because the peer
-    /// then discards them.
+    /// Publishes a numbered batch. Messages that must be stored are acknowledged only after the write, because the peer
+    /// discards acknowledged messages.
     private func publishSequenced(_ batch: RecordBatch, from peer: LinkPeer) {
         let first = peer.receiver.highest + 1 - UInt64(batch.sequenced)
         let position = PeerPosition(
@@ -321,7 +321,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// A write has completed, so more can be acknowledged.
     func onStored(count: Int) {
         self.unacknowledged += count
-        // One write completes many batches. Acknowledging the first at once would leave the others to a timer.
+        // Queue the acknowledgement, because one write completes many batches. Acknowledging the first batch at once
+        // would make the others wait for a timer.
         guard !exchange(&self.isAcknowledgementQueued, with: true) else { return }
         self.context?.eventLoop.assumeIsolated().execute { [weak self] in
             guard let self else { return }
@@ -455,8 +456,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// none, but on a slow network they delay heartbeats so long that the initiator would consider this node dead.
     func onTick(now: NIODeadline) {
         guard !self.isClosed else { return }
-        // While the socket is not read, a lack of input means nothing. One read of compressed input can take many
-        // turns.
+        // The peer does not count as idle while this node is not reading the socket. Processing one read of compressed
+        // input can take many turns.
         if self.isHeld || self.hasPendingInput { self.lastHeard = now }
         guard now - self.lastHeard <= self.hub.configuration.idleMax else {
             return self.fail(LinkError(.unresponsive, "no data received from the peer"))

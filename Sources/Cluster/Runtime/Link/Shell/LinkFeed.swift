@@ -22,13 +22,14 @@ final class LinkFeed {
     private var snapshot: SnapshotCursor?
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
-    /// The peer may not have the current filters of this node's slow and full subscribers.
+    /// Whether the peer may lack the current filters of this node's slow and full subscribers.
     var isPressureStale: Bool = true
     private var hasSentPressure: Bool = false
     private var completedJobsCursor: UInt64 = 0
     private var waitingPublisherAnnounced: NIODeadline = .distantPast
     private var writeRequestAnnounced: UInt64 = 0
-    /// Nil if the link is not encrypted.
+    /// How far the digests of verified passwords have been sent; nil if the link is not encrypted, so that none are
+    /// sent.
     private var verifiedPasswordsCursor: UInt64?
     private(set) var snapshotsSent: UInt64 = 0
     private(set) var retainedSent: UInt64 = 0
@@ -98,8 +99,8 @@ final class LinkFeed {
         return isOver
     }
 
-    /// Writes to the socket. That may close the connection or ask for more before it returns, so the sender must not be
-    /// in use.
+    /// Writes to the socket. The write may synchronously close the connection or request more data, so the sender must
+    /// not be in use.
     func flush() throws(LinkError) {
         try self.output.flush()
     }

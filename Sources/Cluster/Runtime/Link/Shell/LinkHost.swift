@@ -68,10 +68,10 @@ package protocol LinkHost: AnyObject {
         stored: @escaping () -> Void
     ) -> Bool
 
-    /// Reassigns messages for share groups to other members. Their peer has not acknowledged them, and its routes are
-    /// removed.
+    /// Reassigns share group messages to other group members. The peer that they were queued for has not acknowledged
+    /// them, and its routes have been removed.
     ///
-    /// - Parameter records: each preceded by its length.
+    /// - Parameter records: the message records, each preceded by its length.
     func redispatch(_ records: ByteBuffer)
 
     /// A member's process is proven dead.
@@ -98,8 +98,8 @@ package protocol LinkHost: AnyObject {
     /// Stores retained messages that this node may lack. Subscribers do not get them.
     func applyRetained(_ batch: RecordBatch, from peer: String)
 
-    /// Calls `done` when the retained messages so far are in this node's own storage. It is not called if the write
-    /// fails, or if the node has no replicas.
+    /// Calls `done` when the retained messages received so far are in this node's own storage. `done` is not called if
+    /// the write fails, or if the node has no replicas.
     ///
     /// - Parameter done: may be released on another thread, so it must not retain objects of the link loop.
     func whenWrittenLocally(_ done: @escaping () -> Void)

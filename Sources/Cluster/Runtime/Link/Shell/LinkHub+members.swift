@@ -22,7 +22,8 @@ extension LinkHub {
         self.lifecycle?.willAddPeer(node)
         var absent = self.absentPeers.removeValue(forKey: name)
         if self.lifecycle?.shouldResume(node, from: absent, wasUnreachable: wasUnreachable) == false { absent = nil }
-        // A restarted peer starts a new stream to this node. The stream to it resumes where its hello response says.
+        // A restarted peer starts a new stream to this node. This node's stream to the peer resumes at the position in
+        // the peer's hello response.
         let previous = absent.flatMap { $0.epoch == epoch ? $0 : nil }
         let sender = absent?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
         let outlet = absent?.outlet ?? self.host.attach(peer: name)
@@ -154,7 +155,7 @@ extension LinkHub {
         return sender
     }
 
-    /// Ends the links with a peer that another one replaces.
+    /// Ends the links with a peer that another peer replaces.
     ///
     /// - Returns: the outlet, in which the broker now collects messages for the replacement.
     func surrender(_ peer: LinkPeer) -> PeerOutlet {
@@ -170,7 +171,7 @@ extension LinkHub {
     /// No more messages are collected for a peer.
     func detach(_ outlet: PeerOutlet) {
         outlet.onPending = nil
-        // The host may keep the outlet under another name.
+        // Read the name first, because `host.detach` may keep the outlet under another name.
         let name: String = outlet.name
         self.host.detach(outlet)
         self.observer?.detached(peer: name)
@@ -278,7 +279,8 @@ extension LinkHub {
         // These messages could not go to other group members as long as the member might return.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
-        // An outbox releases a backlog only if no persistent session needs it. Retained messages are synchronized.
+        // Nothing is lost if there is an outbox, which releases a backlog only if no persistent session needs it.
+        // Retained messages are synchronized separately.
         guard disposal == .lost, self.lifecycle?.hasOutbox != true else { return }
         OutgoingLink.report(lost: sender.onPeerLost(), for: name, self)
     }

@@ -15,7 +15,7 @@ package final class LinkHub {
     package unowned let host: any LinkHost
     /// Nil until session migration is set up.
     weak var observer: (any LinkObserver)?
-    /// The hub retains these delegates, so they must not retain the hub. They are set before it listens.
+    /// The hub retains these delegates, so they must not retain the hub. They are set before the hub starts listening.
     var admission: (any LinkAdmission)?
     var lifecycle: (any PeerLifecycle)?
     /// When each removed peer last acknowledged anything; nil unless failover replay needs these times.
@@ -29,7 +29,8 @@ package final class LinkHub {
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
     let scheduler: LoopJobScheduler
-    /// Nil if the node has one shard. Set before the hub listens.
+    /// Runs the links' jobs on other event loops; nil if the node has one shard. Set it before the hub starts
+    /// listening.
     var workers: LinkWorkers?
     var generator: any RandomNumberGenerator
 
@@ -229,9 +230,9 @@ package final class LinkHub {
     /// Sends a peer a control message, after all messages that were collected for it earlier. The peer processes it
     /// once.
     ///
-    /// - Parameter isLasting: whether it remains valid if the peer is declared dead, before or after this call, and
-    ///   then returns, or if this node has yet to meet the peer.
-    /// - Parameter flushes: false if others are about to follow, and all are to share a write.
+    /// - Parameter isLasting: whether the message is kept for a peer that is absent. It is then delivered even if the
+    ///   peer is declared dead, before or after this call, and later returns, or if this node has yet to meet the peer.
+    /// - Parameter flushes: false if more control messages are about to follow, so that they share one write.
     package func send(control body: ByteBuffer, to name: String, isLasting: Bool = false, flushes: Bool = true) {
         if let peer = self.peers[name] {
             return peer.outgoing.send(control: body, isLasting: isLasting, flushes: flushes)

@@ -77,7 +77,8 @@ package final class LinkPeer {
         return self.oldRoutes.filter { !filters.contains($0.filter) }
     }
 
-    /// Whether both links are open, and each side has caught up with what the other had when they were made.
+    /// Whether both links are open, and each node has caught up with the state that the other had when the links
+    /// opened.
     var isInSync: Bool {
         self.outgoing.phase == .up && self.incoming != nil && self.table.isComplete && self.retainedSync.isSettled
     }

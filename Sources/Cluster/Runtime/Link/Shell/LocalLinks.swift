@@ -23,7 +23,7 @@ final class LocalLinks: Sendable {
         self.hubs.withLock { $0[name] = bound }
     }
 
-    /// Call it before the hub's event loop is shut down.
+    /// Makes the named hub unreachable through local links. Call it before the hub's event loop is shut down.
     func remove(_ name: String) {
         self.hubs.withLock { $0[name] = nil }
     }

@@ -74,7 +74,8 @@ extension OutgoingLink {
         }
     }
 
-    /// Sends a retained value that the peer has not asked for. If the link is down, the next comparison finds it.
+    /// Sends a retained value that the peer has not asked for. If the link is down, the next comparison of retained
+    /// messages finds that the peer lacks the value.
     func send(retained record: [UInt8]) {
         do throws(LinkError) {
             try self.feed?.send(retained: record)
@@ -107,8 +108,8 @@ extension OutgoingLink {
     func drain() {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
-            // Reading retained messages takes long. Doing so for each completed write would keep the loop from its
-            // sockets.
+            // Include retained messages only if no further turn is scheduled. Reading them is slow, and doing so after
+            // each completed write would keep the loop from polling its sockets.
             let hasMore: Bool = try feed.fill(
                 from: &self.sender,
                 table: self.hub.ownTable,
@@ -156,8 +157,8 @@ extension OutgoingLink {
         }
     }
 
-    /// A member that is alive but unreachable may apply backpressure only for a bounded time. Afterwards the outbox
-    /// takes the publishers' messages. Without one, the queue is dropped and counted.
+    /// Ends the backpressure from a member that is alive but has been unreachable for `stallMax`. The outbox then takes
+    /// the publishers' messages. Without an outbox, the queue is dropped and counted as lost.
     private func relieveIfUnreachable(now: NIODeadline) {
         guard self.sender.isCongested, self.phase != .stopped, self.phase != .up,
             now - self.changedAt > self.hub.configuration.stallMax

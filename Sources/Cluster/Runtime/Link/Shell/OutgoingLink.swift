@@ -331,7 +331,7 @@ package final class OutgoingLink: LinkInitiator {
     func stopGracefully() {
         self.isStopping = true
         self.collect()
-        // Unlike a batch of claims, a placeholder is acknowledged promptly.
+        // A batch of claims is not acknowledged promptly, so append an empty control message, which is.
         if self.sender.outstandingMessages < self.sender.messages {
             self.sender.enqueue(control: RecordBatch.voidControl)
         }
@@ -367,7 +367,7 @@ package final class OutgoingLink: LinkInitiator {
         self.replacement.take()?.channel.close(promise: nil)
         self.endDeathCheck()
         if self.phase == .up {
-            // An error can be ignored, because the peer misses only the reason for closing.
+            // An error can be ignored, because the peer then only fails to learn why the link was closed.
             try? self.feed?.send(.close(.stopping))
         }
         self.forgetConnection()

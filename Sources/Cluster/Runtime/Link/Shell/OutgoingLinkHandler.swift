@@ -72,7 +72,8 @@ final class OutgoingLinkHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         self.link?.onError(self, error)
-        // Resets come as errors, orderly ends do not. Both end in channelInactive, which tells the link.
+        // A connection reset arrives as an error, and an orderly close does not. Both lead to `channelInactive`, which
+        // notifies the link.
         context.close(promise: nil)
     }
 }

@@ -13,7 +13,8 @@ final class RetainedFetcher {
 
     var arrivingBuckets: Set<Int> { self.queue.arrivingBuckets }
 
-    /// Also checks whether the peer that is being asked has become unresponsive.
+    /// Queues a request if the peer's retained messages differ. It also checks whether the peer that is currently being
+    /// asked has become unresponsive.
     func onHeartbeat(on link: IncomingLink, differs: Bool) {
         if differs { self.queue.add(link.number) }
         self.sendRequests()

@@ -4,7 +4,8 @@ import NIOCore
 /// Delays SUBACKs until the peers have this node's subscription table.
 ///
 /// A peer acknowledges and discards messages for subscriptions that it does not know. Persistent subscriptions
-/// therefore wait through TCP retransmissions and reconnecting links. Others wait briefly, and only for open links.
+/// therefore wait long enough to outlast TCP retransmissions and link reconnects. Other subscriptions wait briefly, and
+/// only for peers with open links.
 ///
 /// Owned by the link loop.
 final class SubscriptionBarrier {
@@ -34,7 +35,8 @@ final class SubscriptionBarrier {
         self.review()
     }
 
-    /// Call it when a peer has confirmed changes, has lost its link or is gone.
+    /// Releases the SUBACKs that need not wait any longer. Call it when a peer has confirmed changes, has lost its link
+    /// or is gone.
     func review() {
         guard !self.short.isEmpty || !self.persistent.isEmpty else { return }
         let now: NIODeadline = self.hub.loop.now

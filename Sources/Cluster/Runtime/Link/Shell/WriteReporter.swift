@@ -3,8 +3,8 @@ import NIOCore
 
 /// Tells a peer that its retained messages are in this node's storage when their acknowledgement is late.
 ///
-/// An acknowledgement also waits for this node's replica, which may be frozen. Replicas do not contain retained
-/// messages, so the publisher need not wait for that. Owned by the link loop.
+/// An acknowledgement also waits for this node's replica, whose node may be frozen. Replicas do not contain retained
+/// messages, so their publisher need not wait for the replica. Owned by the link loop.
 final class WriteReporter {
     private static let delay: TimeAmount = .milliseconds(20)
 

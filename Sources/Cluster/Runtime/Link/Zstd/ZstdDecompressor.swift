@@ -29,9 +29,9 @@ package final class ZstdDecompressor {
     }
 
     /// Decompresses `input` into `output` until the input is used up, a zstd frame ends, or about `outputBytesMax`
-    /// bytes were made.
+    /// bytes have been produced.
     ///
-    /// - Returns: whether there may be more. Then call again when this output has been dealt with.
+    /// - Returns: whether there may be more output. If so, call it again after processing this output.
     package func decompress(
         _ input: inout ByteBuffer,
         into output: inout ByteBuffer,

@@ -11,7 +11,7 @@ final class ZstdSegmentCodec {
         case segment(compressedBytes: Int, bytes: Int)
         /// More input is needed.
         case incomplete
-        /// Anything else, including corrupt data, is for `ZstdDecompressor`.
+        /// The input is not a segment, or is corrupt, and must go to `ZstdDecompressor`.
         case stream
     }
 

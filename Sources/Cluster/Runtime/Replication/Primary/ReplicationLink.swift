@@ -18,8 +18,8 @@ final class ReplicationLink: LinkInitiator {
         case stopped
     }
 
-    /// How much is sent in one turn of the event loop, and the pause between two turns. The loop polls its sockets only
-    /// when no task is ready.
+    /// How much is sent in one turn of the event loop, and the pause between two turns. The pause is needed because the
+    /// loop polls its sockets only when no task is ready.
     private static let turnBytes = 1 << 20
     private static let turnInterval = TimeAmount.microseconds(50)
     /// How often this node's clocks are sent again, because clocks drift.
@@ -139,7 +139,7 @@ final class ReplicationLink: LinkInitiator {
     /// Closes the connection permanently.
     func stop() {
         guard self.phase != .stopped else { return }
-        // If this cannot be sent, the replica node only misses the reason.
+        // An error can be ignored, because the replica node then only fails to learn why the connection was closed.
         try? self.output?.send(.close(.stopping))
         try? self.output?.flush()
         self.leaveConnection()

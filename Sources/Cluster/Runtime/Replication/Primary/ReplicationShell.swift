@@ -56,7 +56,8 @@ final class ReplicationShell {
     private var unsafeMessages: UInt64 = 0
     private var underReplicatedMessages: UInt64 = 0
 
-    /// Makes the storage hand over its batches from now on, and returns the last earlier batch number. Nil once called.
+    /// Makes the storage hand over its batches from now on, and returns the number of the last batch before that. It is
+    /// set to nil once it has been called.
     var beginReplication: (() -> UInt64)?
     private var hasBegun: Bool { self.beginReplication == nil }
     /// The in-sync replica nodes, in the order in which they came into sync.
@@ -150,7 +151,8 @@ final class ReplicationShell {
 
     func hasReplicas(_ name: String) -> Bool { self.replicaCount(of: name) > 0 }
 
-    /// How many replicas a member wants. Until this node has begun to replicate, it assumes that no other has.
+    /// How many replicas a member wants. Until this node has begun to replicate, it assumes that no other node has
+    /// begun.
     func replicaCount(of name: String) -> Int {
         self.hasBegun ? self.tags[name]?[ReplicaConfiguration.countTag].flatMap { Int($0) } ?? 0 : 0
     }
@@ -288,7 +290,7 @@ final class ReplicationShell {
         }
     }
 
-    /// The last batch that all in-sync replicas have; nil if there are none, or if this member holds one.
+    /// The last batch that all in-sync replicas have; nil if there are none, or if the named member holds one of them.
     func replicated(elsewhereThan name: String) -> UInt64? {
         let replicas = self.replicaSet.replicas.filter { $0.phase == .inSync }
         return replicas.contains { $0.name == name } ? nil : replicas.map(\.batch).min()

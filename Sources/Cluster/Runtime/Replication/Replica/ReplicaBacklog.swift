@@ -5,8 +5,9 @@ import NIOCore
 
 /// One primary's batches that are not on disk yet, and which of them have been confirmed anyway.
 ///
-/// A memory card may stall for seconds, and the primary's clients must not wait for that. A replica must outlive its
-/// primary, not this process, so a batch in this node's memory is enough. A value without I/O or clock.
+/// A memory card may stall for seconds, and the primary's clients must not wait for that. A replica has to survive the
+/// failure of its primary, not of this process, so a batch in this node's memory is safe enough to confirm. This type
+/// is a value without I/O or clock.
 struct ReplicaBacklog: Sendable {
     private struct Entry: Sendable {
         let number: UInt64
@@ -20,8 +21,8 @@ struct ReplicaBacklog: Sendable {
 
     /// A disk that takes longer than this has stalled.
     static let stallTimeout = TimeAmount.milliseconds(20)
-    /// How much may be confirmed without being written. Beyond that, the primary slows to the disk's pace or gives this
-    /// replica up.
+    /// How many bytes may be confirmed without being written. Beyond that, the primary slows to the disk's pace or
+    /// stops replicating to this node.
     static let bytesMax = 8 << 20
     /// The approximate memory use of a change, without its message.
     private static let changeBytes = 128

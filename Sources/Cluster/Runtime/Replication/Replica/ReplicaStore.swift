@@ -157,7 +157,7 @@ final class ReplicaStore: Sendable {
             }
             let isStatusDue = ContinuousClock.now - statusAt >= Self.statusTime
             if isStatusDue { statusAt = .now }
-            // Measuring the files is slow, so reuse the last size in between.
+            // Measuring the files is slow, so reuse the last size until the next measurement is due.
             let bytes = isStatusDue ? nil : self.status?.bytes
             let status = replicas.best.map { $0.status(bytes: $0.directory == nil ? nil : bytes) }
             self.lastStatus.withLock { $0 = status }

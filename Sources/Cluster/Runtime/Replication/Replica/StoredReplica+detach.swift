@@ -17,7 +17,7 @@ extension StoredReplica {
     ///   - root: the folder of all replicas; nil if they are in memory.
     ///   - keepsWills: whether the replica keeps its wills. The primary may have discarded its own, relying on a
     ///     promotion that did not finish.
-    /// - Returns: nil if that fails, which is logged.
+    /// - Returns: the detached replica; nil after an error, which is logged.
     func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredReplica? {
         var header: ReplicaHeader = self.header
         header.primary = PromotedReplica.name(

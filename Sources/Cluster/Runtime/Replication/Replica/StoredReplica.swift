@@ -19,8 +19,8 @@ struct ReplicaHeader: Hashable, Sendable {
     var isComplete: Bool
     /// How far the primary's clock for message expiry was behind this node's.
     var shift: Int64 = 0
-    /// The replica may lack acknowledged batches, because an earlier process has left it and nothing has arrived since,
-    /// or because it was out of sync when it was promoted. Not stored.
+    /// The replica may lack acknowledged batches, because an earlier process stored it and no batch has arrived since,
+    /// or because it was out of sync when it was promoted. This flag is not stored.
     var mayBeStale = false
     /// The replica has been promoted before, so it may have messages that its primary never had. Not stored.
     var wasPromoted: Bool = false
