@@ -2,7 +2,7 @@
 package struct AcceptedConnection: Hashable, Sendable {
     /// The low 60 bits of the client ID's `StableHash`.
     package let client: UInt64
-    /// Higher for each later connection of the client.
+    /// A number that increases with each connection of the client.
     package let epoch: UInt64
 
     package init(client: UInt64, epoch: UInt64) {
@@ -41,8 +41,8 @@ package struct ConnectionPosition: Hashable, Sendable {
 
 /// Which entries of a `ConnectionLog` to read.
 package enum ConnectionSelection: Hashable, Sendable {
-    /// Connections to this node, and those that replaced them soon afterwards.
+    /// The connections to this node, and the connections of the same clients that replaced them soon afterwards.
     case direct
-    /// The other entries up to a serial, except those that the receiver has from their source.
+    /// The entries that are not direct, up to a serial, except those that the receiver already has from their source.
     case relayed(through: UInt64, receipts: [UInt64: UInt64])
 }

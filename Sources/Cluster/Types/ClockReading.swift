@@ -2,7 +2,7 @@ package import NIOCore
 
 /// What the machine's clocks show at one moment.
 package struct ClockReading: Sendable, Hashable {
-    /// If a wall clock differs from the others' by more than this, it is wrong. In milliseconds.
+    /// A wall clock counts as wrong if it differs from those of other nodes by more than this many milliseconds.
     package static let differenceMax: UInt64 = 60_000
 
     /// Identifies the machine's current boot; nil if the system does not report it.

@@ -1,8 +1,8 @@
-/// Identifies a data directory, whatever the date was when it was created.
+/// Identifies a data directory. The identifier does not depend on the clock at the time of the directory's creation.
 package struct DataDirectoryID: Hashable, Sendable, LosslessStringConvertible {
     /// A random number.
     package var value: UInt64
-    /// The directory whose data this one continues, as a restored backup does.
+    /// The directory from which this directory's data was taken, for example by restoring a backup.
     package var origin: UInt64?
 
     package init(value: UInt64, origin: UInt64? = nil) {
@@ -20,6 +20,6 @@ package struct DataDirectoryID: Hashable, Sendable, LosslessStringConvertible {
         [self.value, self.origin].compactMap { $0 }.map { String($0, radix: 36) }.joined(separator: ".")
     }
 
-    /// Whether this is the other directory, or continues its data.
+    /// Whether this directory is `other`, or has its data from `other`.
     package func continues(_ other: UInt64) -> Bool { self.value == other || self.origin == other }
 }

@@ -50,7 +50,7 @@ package enum RecoveryBranch: CaseIterable, Sendable {
     /// How often this process has reached the branch.
     package var count: Int { Self.counts.withLock { $0[self, default: 0] } }
 
-    /// Counts only in builds with assertions, such as those of the tests.
+    /// Records that the branch was reached. Only builds with assertions, such as those of the tests, count the calls.
     package func mark() {
         assert(self.increment())
     }

@@ -1,13 +1,13 @@
 /// Selects the sessions that accept a redirected message. It travels in the message's origin field.
 package struct Redirection: Hashable, Sendable {
-    /// As `failedPrimary`, selects the sessions that may have been on any other node.
+    /// The value of `failedPrimary` that selects the sessions that may have been on any other node.
     package static let unknownNode: UInt64 = 0
-    /// As `failedPrimary`, selects all persistent sessions.
+    /// The value of `failedPrimary` that selects all persistent sessions.
     package static let everySession: UInt64 = .max
 
     /// The boot epoch of the node that the message was queued for. Only its former sessions accept the message.
     package var failedPrimary: UInt64
-    /// The boot epoch of that node's next process if it receives the backlog too, otherwise 0.
+    /// The boot epoch of the failed primary's next process if that process receives the backlog too; otherwise 0.
     package var restartedNode: UInt64
     /// The hash of the only client ID that accepts the message, or 0 for any.
     package var client: UInt64

@@ -1,6 +1,6 @@
 /// Recognizes the client IDs that nodes choose themselves.
 package enum SpecialClientID {
-    /// Begins the client IDs of bridges, and the filters that they use as markers.
+    /// The prefix of the client IDs of bridges, and of the filters that bridges use as markers.
     package static let bridgePrefix: String = "$bridge/"
     /// An assigned client ID is the listener's prefix, one of these numbers (13 digits in base 36), a hyphen and a
     /// counter.

@@ -22,7 +22,7 @@ package enum AttemptFailure: Equatable, Sendable {
         }
     }
 
-    /// Whether the remote was reached, so that another node would fare no better.
+    /// Whether the attempt reached the remote broker, in which case another node would have failed too.
     func hasReached(_ server: ServerAddress) -> Bool {
         switch self {
         case .file, .transport: false
@@ -67,7 +67,8 @@ package enum AttemptFailure: Equatable, Sendable {
         }
     }
 
-    /// BoringSSL's reasons are available only as text.
+    /// The advice for a TLS error. It is chosen by searching the error's text, because BoringSSL's reasons are
+    /// available only as text.
     private static func tlsAdvice(_ text: String) -> String {
         if text.contains("is not valid for") { return "check the host name in 'to', or set tls-name" }
         if text.contains("verify failed") {

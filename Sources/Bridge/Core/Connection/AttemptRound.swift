@@ -1,7 +1,8 @@
 import DunlinClient
 import Protocol
 
-/// One pass through a bridge's addresses, with their fallbacks and redirections. It has no pauses, so it is finite.
+/// One pass through a bridge's addresses, with their fallbacks and redirections. The attempts of a round follow each
+/// other without a pause, so their number is bounded.
 struct AttemptRound: Sendable {
     private static let referencesMax: Int = 5
     private static let serversPerReferenceMax: Int = 16
@@ -57,7 +58,7 @@ struct AttemptRound: Sendable {
         }
     }
 
-    /// Returns false at the end of the round.
+    /// Moves on to the next address. Returns false if the round has no address left.
     mutating func useNextServer() -> Bool {
         guard !self.remaining.isEmpty else { return false }
         self.attempt = self.initial
@@ -71,7 +72,8 @@ struct AttemptRound: Sendable {
         return Array(server.others(in: reference).prefix(Self.serversPerReferenceMax))
     }
 
-    /// A remote broker that refuses the health topic must still get the other messages.
+    /// Tries again without the will on the health topic. A remote broker that refuses that topic must still get the
+    /// other messages.
     private mutating func omitHealthWill() -> Bool {
         guard self.attempt.hasHealthWill else { return false }
         (self.attempt.hasHealthWill, self.attempt.dialect) = (false, self.initial.dialect)

@@ -88,7 +88,8 @@ package struct LocalSession: Sendable {
     /// Whether the local broker has acknowledged, and so stored, every subscription change.
     package var isSettled: Bool { self.pending.isEmpty }
 
-    /// A QoS 2 message must not be sent before the pairing is stored, or a restart would release its identifier.
+    /// Whether the bridge may publish to the remote broker. A QoS 2 message must not be sent before the `paired` marker
+    /// is stored, or a restart would release the message's identifier.
     package var maySend: Bool { self.isPaired || !self.needsPairing }
 
     /// The packets to write to the local broker.
@@ -109,7 +110,8 @@ package struct LocalSession: Sendable {
         return nil
     }
 
-    /// Stores the marker which says that the remote holds no stale QoS 2 identifiers. Repeated calls have no effect.
+    /// Stores the `paired` marker, which records that the remote holds no stale QoS 2 identifiers. Repeated calls have
+    /// no effect.
     package mutating func pair() {
         guard !self.maySend, !self.pending.values.contains([Self.pairedMarker]) else { return }
         self.subscribe([Self.marker(Self.pairedMarker)])

@@ -1,7 +1,8 @@
 package import DunlinClient
 package import Protocol
 
-/// What a `BridgeRunner` knows about the remote session across connections, and what it must still send there.
+/// What a `BridgeRunner` knows about the remote session across connections, and what the runner must still send to the
+/// remote broker.
 package struct RemoteSession: Sendable {
     package enum Action: Equatable, Sendable {
         /// The remote has kept the session, or its protocol version does not report that.
@@ -12,7 +13,7 @@ package struct RemoteSession: Sendable {
         case reconnect
     }
 
-    /// Why the remote broker may lack retained messages that the queue does not know of.
+    /// Why the remote broker may lack retained messages that are not in the bridge's queue.
     package enum Doubt: Sendable {
         case none
         case newRunner
@@ -30,7 +31,8 @@ package struct RemoteSession: Sendable {
         self.isPersistent = configuration.sessionExpirySeconds > 0
     }
 
-    /// If a CONNACK without Session Present was lost, the next one reports a session that has no subscriptions.
+    /// Makes the next connection subscribe again. If the lost CONNACK had no Session Present flag, the next CONNACK
+    /// reports a session that has no subscriptions.
     package mutating func onConnAckMissing() {
         self.needsSubscriptions = true
     }

@@ -24,8 +24,8 @@ package struct RetrySchedule: Sendable {
         package var hasProgress: Bool = false
         /// A message may have caused the disconnection. Identifying that message takes several connections.
         package var suspectsMessage: Bool = false
-        /// The next connection tries a later message (see `PoisonSearch`). It starts without backoff, so that a
-        /// recovering remote broker most likely gets the oldest message first, which preserves the order.
+        /// The next connection tries a later message (see `PoisonSearch`). That connection starts without backoff, so
+        /// that a recovering remote broker most likely gets the oldest message first, which preserves the order.
         package var seeksWitness: Bool = false
 
         package init(duration: TimeAmount) {
@@ -38,7 +38,8 @@ package struct RetrySchedule: Sendable {
     private static let shortConnectionsMax: Int = 3
     /// The number of connections that suffices to identify a message that makes the remote disconnect.
     private static let suspectConnectionsMax: Int = 10
-    /// After this many rounds of closed connections, a server may have been replaced by an older one.
+    /// After this many rounds in which the server closed the connection, older protocol versions are tried again,
+    /// because the server may have been replaced by an older one.
     private static let closedRoundsMax: Int = 10
 
     /// When the current series of rounds that reached no address began; nil if the remote has been reached since.
@@ -54,7 +55,7 @@ package struct RetrySchedule: Sendable {
     private var lastAccepted: RemoteAttempt?
     private var hasRoundRepeated: Bool = false
     private var closedRounds: Int = 0
-    /// These three count short connections since the last stable one.
+    /// This counter and the next two count kinds of short connections since the last stable connection.
     private var closedConnections: Int = 0
     private var idleConnections: Int = 0
     private var takeovers: Int = 0
@@ -142,10 +143,12 @@ package struct RetrySchedule: Sendable {
 
     private func isConflict(_ outcome: Outcome, _ peers: PeerActivity) -> Bool {
         if outcome.disconnect?.reason == .sessionTakenOver {
-            // In an intact cluster, the last CONNECT of a node that has since lost the bridge can arrive late.
+            // In an intact cluster, a single takeover is no conflict: the last CONNECT of a node that no longer runs
+            // the bridge can arrive late.
             return self.takeovers > 1 || !peers.hasPeers || peers.isPeerUnreachable
         }
-        // Without a partition, short connections far more often mean a poor link.
+        // Without a network partition, short connections are far more often caused by a poor link than by a second
+        // client.
         guard outcome.isClosedByRemote, peers.isPeerUnreachable else { return false }
         return outcome.suspectsMessage ? self.closedConnections >= Self.suspectConnectionsMax : self.isFlapping
     }

@@ -2,14 +2,14 @@ package import NIOCore
 
 /// Decides whether this node runs a bridge.
 ///
-/// There is no election. The node that is connected to the bridge's local session runs it, and if two nodes connect,
-/// ordinary session takeover displaces one. The rules here make such races rare: a running bridge stays where it is,
-/// and nodes take turns to start a vacant one.
+/// There is no election. The node that is connected to the bridge's local session runs the bridge, and if two nodes
+/// connect, ordinary session takeover displaces one of them. The rules here make such races rare: a running bridge
+/// stays where it is, and nodes take turns to start a bridge that no node runs.
 package struct BridgePlacement: Sendable {
     package typealias Peer = PlacementPeers.Peer
 
     package enum Action: Hashable, Sendable {
-        /// No node runs the bridge.
+        /// Start the bridge, because no node runs it.
         case start
         /// Start the bridge, because the named node cannot reach the remote broker and this node can.
         case takeOver(from: String)
@@ -23,14 +23,16 @@ package struct BridgePlacement: Sendable {
 
     package static let pollInterval: TimeAmount = .seconds(1)
     private static let rankDelay: TimeAmount = .seconds(1)
-    /// The node that stores the session may still be starting. Waiting for it saves migrating the queue.
+    /// How long to wait for a standby that stores the session, which may still be starting. If that node starts the
+    /// bridge, the queue need not migrate.
     private static let holderDelay: TimeAmount = .seconds(5)
     /// How long a member that has never responded is assumed to run the bridge.
     private static let unknownPeerTimeout: TimeAmount = .seconds(3)
-    /// An unresponsive node is normally declared dead much sooner. If only its link is down, that counts as a
-    /// partition.
+    /// How long an unresponsive node is assumed to keep running the bridge. A failed node is normally declared dead
+    /// much sooner. If only its link is down, the situation is treated as a network partition after this time.
     private static let activePeerTimeout: TimeAmount = .seconds(60)
-    /// After a partition, merging the sessions normally displaces one node within this time.
+    /// How long two nodes may both run the bridge before one yields. After a partition, merging the sessions normally
+    /// displaces one node within this time.
     private static let duplicateTimeout: TimeAmount = .seconds(15)
 
     private let node: String
@@ -54,7 +56,7 @@ package struct BridgePlacement: Sendable {
             || !current.contains(where: \.isEligible)
     }
 
-    /// Call it after every poll of the peers.
+    /// Decides what this node should do about the bridge. Call this method after every poll of the peers.
     package mutating func onPoll(own: PlacementReport, peers: [Peer], now: NIODeadline) -> Action? {
         if own.isConnected || peers.contains(where: { $0.currentReport?.isConnected == true }) {
             self.probe.onConnected()

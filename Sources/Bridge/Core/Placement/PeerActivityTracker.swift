@@ -10,7 +10,7 @@ package struct PeerActivityTracker: Sendable {
         package var unreachable: Set<String>
         /// The members that have left, were forgotten or are proven dead. This set overrides `unreachable`.
         package var ended: Set<String>
-        /// The members from before this node started, in any state.
+        /// The members that were known before this node started, whatever their state.
         package var stored: Set<String>
 
         package init(unreachable: Set<String> = [], ended: Set<String> = [], stored: Set<String> = []) {
@@ -56,7 +56,7 @@ package struct PeerActivityTracker: Sendable {
         }
         let isUnreachable: Bool = hasUnresponsivePeer || !absent.isEmpty
         let isPeerRunning: Bool = peers.contains { $0.currentReport?.isRunning == true }
-        // A member that was unreachable at the previous poll may have been so until now.
+        // A member that was unreachable at the previous poll may have stayed unreachable until now.
         if isUnreachable || self.activity.isPeerUnreachable || isRunning && isPeerRunning {
             self.activity.lastContested = now
         }

@@ -16,7 +16,7 @@ package struct PlacementPeers: Sendable {
         }
     }
 
-    /// One member's part in one bridge.
+    /// One member's latest report on one bridge, and whether the member still responds.
     package struct Peer: Sendable {
         package var node: String
         /// The member's latest report; nil if it has not responded since it started.

@@ -14,9 +14,9 @@ package struct PlacementReport: Codable, Hashable, Sendable {
     package var isAttached: Bool = false
     /// The bridge is connected to the remote broker.
     package var isConnected: Bool = false
-    /// For how many seconds network errors have failed every attempt to reach the remote broker.
+    /// For how many seconds every attempt to reach the remote broker has failed with a network error.
     package var networkFailureSeconds: Int = 0
-    /// The node's probe has reached the remote broker, and it is about to take over.
+    /// The node's probe has reached the remote broker, and the node is about to take over the bridge.
     package var reachesRemote: Bool = false
 
     /// Creates the report of a node that does not have the bridge.

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// Decides when a standby probes the remote broker, and when it takes over from a node that cannot reach it.
+/// Decides when a standby probes the remote broker, and when the standby takes over from a node that cannot reach that
+/// broker.
 struct StandbyProbe: Sendable {
     enum Action: Sendable {
         case probe

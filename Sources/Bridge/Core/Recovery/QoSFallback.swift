@@ -1,6 +1,7 @@
 /// Chooses between QoS 2 and QoS 1 for the QoS 2 messages of one connection.
 ///
-/// QoS 1 leaves no identifier at the remote, so it cannot make the remote discard a message of another session copy.
+/// QoS 1 leaves no packet identifier at the remote broker, so it cannot make that broker discard a message from another
+/// copy of the local session.
 package struct QoSFallback: Sendable {
     /// New messages are to be sent at QoS 1.
     package var isWanted: Bool
@@ -13,7 +14,8 @@ package struct QoSFallback: Sendable {
         self.resumed = resumed
     }
 
-    /// Whether to send the next message at QoS 1. Nil means waiting, because brokers keep order only within one QoS.
+    /// Whether to send the next message at QoS 1; nil if the message must wait. The QoS changes only while no message
+    /// is in flight, because brokers keep the order only within one QoS.
     ///
     /// - Parameter isIdle: no message is in flight.
     mutating func lowers(_ packetID: UInt16, isIdle: Bool) -> Bool? {

@@ -5,7 +5,7 @@ package import NIOCore
 /// MQTT cannot list those identifiers, but a server responds to every PUBREL. [MQTT-4.3.3-11] No message may be
 /// published until the sweep is finished.
 package struct ReleaseSweep: Sendable {
-    /// Limits a write to 64 KiB, and a sweep to four round trips.
+    /// The maximum number of unanswered PUBREL packets. It limits a write to 64 KiB, and a sweep to four round trips.
     static let outstandingMax: Int = 16_384
 
     private var unsent: ArraySlice<UInt16>

@@ -8,7 +8,8 @@ import Support
 /// never loses a message, but duplicates it if it is then retransmitted. A copy therefore releases its own identifiers
 /// only if another copy may have reused them.
 ///
-/// While another copy may exist, new messages are sent at QoS 1. That also protects a copy that is unaware of this one.
+/// While another copy may exist, new messages are sent at QoS 1. That also protects the other copy if it is unaware of
+/// this node's copy.
 package struct SessionRecovery: Sendable {
     /// The local session at the start of a remote connection.
     package struct LocalState: Sendable {
@@ -64,7 +65,8 @@ package struct SessionRecovery: Sendable {
     private let packetIDMax: UInt16
     /// The last time at which the remote is known to have held only this copy's identifiers.
     private var exclusiveAt: NIODeadline?
-    /// Nil between connections, and during one that skipped a necessary sweep.
+    /// When the current connection began; nil between connections, and during a connection that skipped a necessary
+    /// sweep.
     private var connectedAt: NIODeadline?
     /// A sweep of all identifiers was necessary and has not finished.
     private var owesFullSweep: Bool = false
@@ -80,7 +82,8 @@ package struct SessionRecovery: Sendable {
     /// The remote does not respond to PUBREL for unknown identifiers, so the next connection goes without a sweep.
     package var isSweepRefused: Bool { self.failedSweeps >= Self.failedSweepsMax }
 
-    /// Clean Start is the last resort, because it also discards the messages that the remote has queued.
+    /// Whether to discard the remote session instead of sweeping it. Clean Start is the last resort, because it also
+    /// discards the messages that the remote has queued.
     package func needsCleanStart(isPaired: Bool) -> Bool { !isPaired && self.isSweepRefused }
 
     /// Returns the sweep that must finish before this connection publishes, if any.
@@ -112,8 +115,8 @@ package struct SessionRecovery: Sendable {
 
     /// Why the current connection must not start QoS 2 exchanges; nil if it may.
     ///
-    /// The connection can return to QoS 2 without another sweep, because a connection from another copy of the session
-    /// would have displaced it.
+    /// The current connection can return to QoS 2 without another sweep, because it would have been displaced if
+    /// another copy of the session had connected.
     package func doubt(peers: PeerActivity) -> Doubt? {
         guard self.sendsExactlyOnce else { return nil }
         if self.connectedAt == nil { return .refusedSweep }
@@ -130,7 +133,8 @@ package struct SessionRecovery: Sendable {
 
     /// - Parameters:
     ///   - sweep: the final state of the sweep that `onConnected` returned.
-    ///   - lastHeard: when the remote last sent anything. A second connection would have displaced this one.
+    ///   - lastHeard: when the remote last sent anything. No other copy of the session can have connected before then,
+    ///     because its connection would have displaced this one.
     package mutating func onDisconnected(sweep: ReleaseSweep?, lastHeard: NIODeadline) {
         guard let connectedAt = self.connectedAt.take() else { return }
         if let sweep, !sweep.isFinished {
@@ -142,7 +146,8 @@ package struct SessionRecovery: Sendable {
         self.exclusiveAt = lastHeard > connectedAt + Self.transitMax ? lastHeard - Self.transitMax : connectedAt
     }
 
-    /// The remote reported a second connection. It may come from a dead member that has restarted behind a partition.
+    /// Records that the remote broker has reported a second connection. That connection may come from a dead member
+    /// that has restarted behind a partition.
     package mutating func onTakenOver() {
         self.wasTakenOver = true
     }
@@ -156,7 +161,7 @@ package struct SessionRecovery: Sendable {
         }
         if local.isContested { return .all }
         // If this node took the bridge over from another, both copies of the session have the oldest messages under the
-        // same identifiers. After a restart they may not.
+        // same identifiers. After a restart, the identifiers may differ.
         if peers.isPeerUnreachable, !peers.isTakeover { return .all }
         return peers.hasPeers || local.hasDropped ? .foreign : .nothing
     }

@@ -1,10 +1,10 @@
 package import Protocol
 
-/// The topic rules of a bridge, by direction. In each, the rules of `both` come last.
+/// The topic rules of a bridge, by direction. In each direction, the rules of `both` come last.
 package struct BridgeRules: Sendable {
-    /// From local to remote topics.
+    /// Maps local topics to remote topics.
     package let outgoing: TopicMap
-    /// From remote to local topics.
+    /// Maps remote topics to local topics.
     package let incoming: TopicMap
     /// Whether the bridge subscribes to remote topics that it also publishes to.
     package let mayEcho: Bool

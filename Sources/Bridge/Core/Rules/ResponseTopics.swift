@@ -12,7 +12,7 @@ struct ResponseTopics: Sendable {
 
     var isEmpty: Bool { self.rules.isEmpty }
 
-    /// Returns nil if the topic stays as it is.
+    /// Returns the renamed Response Topic, or nil if the topic stays as it is.
     func map(_ topic: [UInt8]) -> [UInt8]? {
         // `RuleFilter` takes buffers, and keeps no pointer.
         topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> [UInt8]? in

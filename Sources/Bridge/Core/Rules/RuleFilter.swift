@@ -24,7 +24,7 @@ struct RuleFilter: Equatable, Sendable {
     var text: String { String(decoding: self.bytes, as: UTF8.self) }
     /// The length of the text before the first wildcard.
     var prefixLength: Int { self.literals[0].count }
-    /// A matching topic that no other filter is likely to name.
+    /// A topic that matches this filter, and that no other filter is likely to name explicitly.
     var sample: [UInt8] { self.bytes.map { Self.isWildcard($0) ? 1 : $0 } }
 
     func matches(_ topic: UnsafeRawBufferPointer) -> Bool {

@@ -4,7 +4,7 @@ package import Protocol
 package struct TopicMap: Sendable {
     private struct Entry: Sendable {
         let source: RuleFilter
-        /// Nil if topics are unchanged.
+        /// The filter at the destination; nil if topics are not renamed.
         let destination: RuleFilter?
         let exceptions: [RuleFilter]
         let qos: QoS

@@ -6,7 +6,7 @@ import Support
 extension BridgeConfiguration {
     package static let countMax: Int = 100
     package static let nameBytesMax: Int = 64
-    /// Applies to each of `out`, `in` and `both`.
+    /// The maximum number of rules in each of `out`, `in` and `both`.
     package static let rulesMax: Int = 1000
     private static let listItemsMax: Int = 100
     private static let clientIDBytesMax: Int = 1024
@@ -33,8 +33,8 @@ extension BridgeConfiguration {
         }
     }
 
-    /// Checks each bridge, and that no two have the same name or would share a session at a remote broker,
-    /// and that no message would circulate between them.
+    /// Checks each bridge. Also checks that no two bridges have the same name or would share a session at a remote
+    /// broker, and that no message would circulate between them.
     public static func validate(_ all: [BridgeConfiguration]) throws(BridgeConfigurationError) {
         guard all.count <= Self.countMax else {
             throw all[Self.countMax].invalid("name", "a node supports up to \(Self.countMax) bridges; remove some")
@@ -94,7 +94,8 @@ extension BridgeConfiguration {
         return servers
     }
 
-    /// The parser's message quotes the address, so it is not used if that may contain a password or token.
+    /// Describes what is wrong with an address. The parser's message quotes the address, so that message is not used if
+    /// the address may contain a password or token.
     private static func problem(ofAddress text: String, _ error: MQTTError) -> String {
         if text.contains("@") { return "an address cannot contain credentials; set user and password-file instead" }
         if text.contains("?") { return Self.queryAdvice }

@@ -36,7 +36,8 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var incoming: [BridgeRule] = []
     /// Rules for both directions, written like outgoing rules.
     public var both: [BridgeRule] = []
-    /// Whether outgoing messages are raised to their rule's QoS. Defaults to `true`. Otherwise that QoS is a maximum.
+    /// Whether outgoing messages are raised to their rule's QoS. If `false`, the rule's QoS is only a maximum. Defaults
+    /// to `true`.
     public var upgradesQoS: Bool = true
     /// Whether outgoing messages keep their retain flag. Defaults to `true`.
     public var forwardsRetain: Bool = true
@@ -78,11 +79,11 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var queueFull: QueueFull = .dropOldest
     /// How long after its publication a queued message expires; nil for no limit.
     public var queueAgeSeconds: Int?
-    /// The number of unacknowledged outgoing messages; nil for the remote's limit, or 20 with MQTT 3.
+    /// The maximum number of unacknowledged outgoing messages; nil for the remote's limit, or 20 with MQTT 3.
     public var maximumInflight: Int?
     /// The largest outgoing packet, in bytes; nil for the remote's limit.
     public var maximumPacketSize: Int?
-    /// The number of outgoing messages per second; nil for no limit.
+    /// The maximum number of outgoing messages per second; nil for no limit.
     public var messageRate: Int?
     /// The maximum delay between connection attempts, in seconds. Defaults to 60.
     public var maximumRetrySeconds: Int = 60
@@ -95,7 +96,7 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var localStateTopic: String?
     /// The remote topic for the cluster's health, a retained JSON message that bypasses the queue; nil for none.
     public var healthTopic: String?
-    /// The cloud service whose limits apply. Defaults to `nil`, which detects it from the host name.
+    /// The cloud service whose limits apply. Defaults to `nil`, which detects the service from the host name.
     public var service: Service?
     /// The source IP address of connections; nil for any.
     public var bindAddress: String?

@@ -16,7 +16,8 @@ package struct BridgeLimits: Hashable, Sendable {
     package var subscriptions: Int?
     /// The shortest time between two connection attempts, in seconds.
     package var attemptSeconds: Int = 0
-    /// AWS does not count `$aws/rules/NAME/` towards the topic limits, and retains nothing under `$`.
+    /// Whether AWS's rules for reserved topics apply: `$aws/rules/NAME/` does not count towards the topic limits, and
+    /// nothing is retained under `$`.
     package var hasReservedTopics: Bool = false
     /// Whether the remote broker sends retained messages to a subscriber.
     package var hasRetained: Bool = true

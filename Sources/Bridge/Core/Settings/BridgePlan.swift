@@ -86,7 +86,8 @@ package struct BridgePlan: Sendable {
         return warnings
     }
 
-    /// Nodes of different versions compare the result, so a new setting may only contribute when it is not the default.
+    /// Computes `fingerprint`. Nodes of different releases compare the result, so a new setting may contribute only
+    /// when it differs from its default.
     private static func fingerprint(_ settings: BridgeConfiguration, _ servers: [ServerAddress]) -> String {
         let texts: [String?] = [
             settings.name, settings.clientID, settings.userName, settings.serverName, settings.version.rawValue,

@@ -6,7 +6,8 @@ import Support
 /// A bridge never returns a message to its source, but a second bridge does not know where the message came from. Each
 /// overlap of an outgoing and an incoming rule gives a sample topic, which is followed through the actual rules.
 struct SettingsLoop {
-    /// A topic that gets shorter with each round trip stops matching the rules within this many.
+    /// A topic that still matches after this many round trips counts as circulating. A topic that gets shorter with
+    /// each round trip stops matching the rules sooner.
     private static let roundTripsMax: Int = 32
     /// Bounds the search when there are thousands of rules. Loops that the search misses are found at run time.
     private static let stepsMax: Int = 20_000
@@ -14,7 +15,7 @@ struct SettingsLoop {
     private let bridges: [BridgeRules]
     private var steps: Int = 0
 
-    /// The bridges must be valid.
+    /// Throws an error if a topic would circulate between the bridges. Each bridge must be valid.
     static func refuse(in all: [BridgeConfiguration]) throws(BridgeConfigurationError) {
         var groups: [String: [BridgeConfiguration]] = [:]
         for bridge in all {

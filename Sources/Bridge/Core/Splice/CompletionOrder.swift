@@ -21,7 +21,8 @@ struct CompletionOrder {
 
     mutating func onRelease(_ packetID: UInt16) {
         self.releases += 1
-        // Releases arrive in order, so any exchange that is still open before the newest has been abandoned.
+        // Releases arrive in order, so once the newest exchange is released, any older one that is still open has been
+        // abandoned.
         self.unreleased = packetID == self.newest ? 0 : max(0, self.unreleased - 1)
     }
 

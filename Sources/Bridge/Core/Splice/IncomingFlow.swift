@@ -31,7 +31,8 @@ struct IncomingFlow {
     /// The number of packets whose responses depend on the local broker.
     var unacknowledged: Int { self.queues[0].entries.count + self.queues[1].entries.count + self.completions.releases }
 
-    /// Larger packets are not buffered. The margin allows for a topic that a rule shortens.
+    /// The size of the largest packet that is buffered. It exceeds the local limit by a margin, because a rule may
+    /// shorten the topic.
     var bufferedPacketSize: Int { self.packetSize + TopicName.bytesMax }
 
     mutating func onPublish(_ frame: Frame, in bytes: RawSpan, _ effects: inout SpliceEffects) throws(ProtocolError) {
@@ -67,7 +68,8 @@ struct IncomingFlow {
             retain: view.retain && self.allowsRetain,
             packetID: view.packetID,
             messageExpiryInterval: view.messageExpiryInterval,
-            // The local broker takes any alias to mean that it must compare the message with its own retained one.
+            // The local broker treats any topic alias as an instruction to compare the message with its own retained
+            // message.
             topicAlias: isStored ? 1 : 0
         )
         let size: Int = self.rewriter.size(of: view, with: header)

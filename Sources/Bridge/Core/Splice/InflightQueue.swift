@@ -26,7 +26,8 @@ struct InflightQueue {
     private var topics: ByteBuffer = ByteBuffer()
     private var removedTopicBytes: Int64 = 0
     private var removedEntries: Int = 0
-    /// Consecutive identifiers are found by their distance from the first. Only other sequences need `positions`.
+    /// Whether the packet identifiers are consecutive. If so, an entry is found by its distance from the first, and
+    /// `positions` is not needed.
     private var isConsecutive: Bool = true
     /// The index of each identifier's oldest unfinished entry, plus `removedEntries`.
     private var positions: [UInt16: Int] = [:]
@@ -45,7 +46,7 @@ struct InflightQueue {
         if !self.isConsecutive { self.addPosition(of: index) }
     }
 
-    /// Longer topics are truncated.
+    /// How many bytes of each topic are kept. Longer topics are truncated.
     static let topicBytesMax: Int = 256
 
     func topic(of entry: Entry) -> [UInt8] {

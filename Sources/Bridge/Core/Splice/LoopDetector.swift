@@ -26,7 +26,8 @@ struct LoopDetector: Sendable {
 
     /// Distinguishes this detector's marks from those of other bridges.
     private let salt: UInt64
-    /// Any number of messages may be circulating, so the samples have very different lifetimes.
+    /// The messages whose repetitions are counted. Their lifetimes differ widely, because any number of messages may be
+    /// circulating.
     private var samples: [Sample] = [4, 128, 4_096, 131_072].map { Sample(lifetime: $0) }
     private var suspect: UInt64?
     private var tested: [UInt64: NIODeadline] = [:]
@@ -102,7 +103,8 @@ struct LoopDetector: Sendable {
         if now < sample.start + Self.repeatTime, now >= self.tested[sample.hash] ?? now { self.suspect = sample.hash }
     }
 
-    /// The mark depends on the message, so an application that copies it to another message does not look like a loop.
+    /// The encoded user property that marks a message. The mark depends on the message, so a mark that an application
+    /// copies to another message is not mistaken for a loop.
     private func property(for hash: UInt64) -> [UInt8] {
         let value: String = String(hash ^ self.salt, radix: 16)
         return Self.propertyStart + [0, UInt8(value.utf8.count)] + value.utf8

@@ -10,7 +10,7 @@ package struct FailoverCore: Sendable {
         case accept
         /// The new promoted replica supersedes the given one, which belongs to the same primary.
         case replace(KnownPromotion)
-        /// Another promoted replica is preferred, and this one is used only if that one fails.
+        /// Another promoted replica is preferred. The new one is used only if the preferred one fails.
         case standBy
         /// The primary's sessions were already recovered from a replica that was at least as recent.
         case outdated
@@ -18,7 +18,7 @@ package struct FailoverCore: Sendable {
 
     /// How many completed failovers are remembered.
     private static let failoverRecordsMax: Int = 1_000
-    /// How long an absence counts here. `MemberRecords` has no such limit for members with a data directory.
+    /// How long this type remembers an absence. `MemberRecords` has no such limit for members with a data directory.
     private static let absenceMax: TimeAmount = .hours(24)
     /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
     package static let recoveryTime: TimeAmount = .minutes(1)
@@ -29,7 +29,8 @@ package struct FailoverCore: Sendable {
     package var outdatedPromotedReplicas: [String: Set<NodeID>] = [:]
     /// The last completed failover of each node, by name.
     package var failoverRecords: [String: LinkHello.FailoverRecord] = [:]
-    /// The order of a member's processes, by name. It is recorded only if their boot epochs do not show it.
+    /// The order in which each member's processes ran, by member name. An order is recorded only if the boot epochs of
+    /// the processes do not show it.
     package var processOrders: [String: ProcessOrder] = [:]
     /// The node that completed each failover in `failoverRecords`, if this node observed the completion.
     package private(set) var adopters: [String: String] = [:]
@@ -42,7 +43,7 @@ package struct FailoverCore: Sendable {
     private var absences: [String: (until: NIODeadline, hasLeft: Bool, isPresumed: Bool)] = [:]
     /// The members that had left before this process started, and have not linked since.
     private var storedDepartures: Set<String> = []
-    /// Another node may have a replica of this one, from this process or an earlier one.
+    /// Another node may hold a replica of this node, made by the current process or an earlier one.
     package var hasHadReplica: Bool = false
     private var disturbedUntil: NIODeadline = .distantPast
 
@@ -75,7 +76,7 @@ package struct FailoverCore: Sendable {
 
     /// Records a completed failover.
     ///
-    /// - Returns: whether this is the first record of a failover of this process.
+    /// - Returns: whether this is the first record of a failover of the process that `failoverRecord` names.
     @discardableResult
     package mutating func note(
         _ failoverRecord: LinkHello.FailoverRecord,
@@ -183,7 +184,8 @@ package struct FailoverCore: Sendable {
         self.absences[name] = (until: now + Self.absenceMax, hasLeft: true, isPresumed: false)
     }
 
-    /// Adds absences that this process has not observed itself. Absences that it already knows are unchanged.
+    /// Adds absences that this process has not observed itself. An absence that is already known is replaced only if it
+    /// was presumed.
     ///
     /// - Parameter isPresumed: the ages of the absences are unknown. Such absences are not sent to peers, and a peer's
     ///   report replaces them.
@@ -218,11 +220,11 @@ package struct FailoverCore: Sendable {
         return names.map { AbsentMember(name: $0, ageSeconds: AbsentMember.unknownAge, hasLeft: true) }
     }
 
-    /// Whether stored histories are still needed. A member that has left receives no new messages, so the cluster can
-    /// be healthy without it, but it may return with old ones.
+    /// Whether stored session histories are still needed. The cluster can be healthy without a member that has left,
+    /// because that member receives no new messages. The member may still return with old messages, however.
     package var retainsHistory: Bool { !self.absences.isEmpty }
 
-    /// The member will not return with copies of sessions.
+    /// Removes the absence of a forgotten member, which will not return with copies of sessions.
     package mutating func onForgotten(_ name: String) {
         self.absences[name] = nil
     }
@@ -234,7 +236,8 @@ package struct FailoverCore: Sendable {
         self.disturbedUntil = now + Self.recoveryTime
     }
 
-    /// A node that has never had a replica cannot have a stale one, so a fresh start is no disturbance.
+    /// Counts a replica that is out of sync as a disturbance. A node that has never had a replica is exempt, because no
+    /// stale replica of it can exist.
     package mutating func onReplication(isInSync: Bool, now: NIODeadline) {
         if isInSync {
             self.hasHadReplica = true

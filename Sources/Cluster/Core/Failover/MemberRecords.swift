@@ -8,10 +8,10 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         /// The boot epochs of the member and of this node when they last linked.
         package var epoch: UInt64
         package var ownEpoch: UInt64
-        /// Nil for a member that runs release 0.4.0.
+        /// The identifier of the member's data directory; nil for a member that runs release 0.4.0.
         package var directory: UInt64?
         package var hasLeft: Bool = false
-        /// Its last completed failover.
+        /// The member's last completed failover.
         package var failoverRecord: LinkHello.FailoverRecord?
         package var order: ProcessOrder?
         /// The member's previous data directory, until that directory is retired.
@@ -24,12 +24,12 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         }
     }
 
-    /// The limit for members, and for retired directories. The oldest are dropped first.
+    /// The maximum number of members, and also of retired directories. The oldest are dropped first.
     package static let countMax: Int = 256
 
     package private(set) var members: [String: Record] = [:]
     package private(set) var retired: [RetiredDirectory] = []
-    /// Nil in the records of release 0.5.0.
+    /// The replicated member register; nil in records that release 0.5.0 wrote.
     package var register: MemberRegister?
 
     package init() {}
@@ -67,7 +67,7 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         self.members[name]?.hasLeft = true
     }
 
-    /// The member now runs without a data directory.
+    /// Removes the record of a member that now runs without a data directory.
     package mutating func remove(_ name: String) {
         self.members[name] = nil
     }

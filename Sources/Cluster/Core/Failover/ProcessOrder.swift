@@ -20,7 +20,7 @@ package struct ProcessOrder: Codable, Hashable, Sendable {
         return (epoch < self.first ? 0 : 2, epoch)
     }
 
-    /// A process has appeared, and is therefore later than all that were known.
+    /// Records a process that has just appeared, and is therefore later than all `known` processes.
     package mutating func onProcess(_ epoch: UInt64, after known: Set<UInt64>, hasOtherDirectory: Bool) {
         let current: [UInt64] = known.filter { $0 != epoch && !self.isSuperseded($0) }.sorted()
         guard hasOtherDirectory || self.isSuperseded(epoch) || current.last ?? 0 > epoch else { return }
@@ -29,7 +29,7 @@ package struct ProcessOrder: Codable, Hashable, Sendable {
         self.first = epoch
     }
 
-    /// A peer reports a finished process with a higher epoch than the running one.
+    /// Records a finished process that a peer has reported, and whose epoch is higher than that of the running process.
     package mutating func onEarlierProcess(_ epoch: UInt64) {
         guard !self.isSuperseded(epoch) else { return }
         self.superseded = [epoch] + self.superseded.suffix(Self.supersededMax - 1)

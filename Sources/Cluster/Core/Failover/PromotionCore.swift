@@ -12,11 +12,11 @@ package struct PromotionCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long a replica found at startup waits for its primary, unless one of its clients connects.
         package var startupTimeout = TimeAmount.minutes(5)
-        /// After this long an absence, a primary counts as dead, because other nodes no longer keep a backlog for it.
+        /// A primary that is absent for this long counts as dead, because other nodes no longer keep a backlog for it.
         package var absenceMax = TimeAmount.minutes(30)
 
-        /// How long provisional adoption postpones session expiry. It is also the longest that a will without a delay
-        /// of its own is postponed.
+        /// How long provisional adoption postpones session expiry. A will without a Will Delay Interval is postponed
+        /// for at most this long.
         package var willPostponement: TimeAmount = .minutes(10)
         /// How long to wait for proof of death before adopting sessions provisionally. With proof, wills need not be
         /// postponed.
@@ -42,7 +42,7 @@ package struct PromotionCore: Sendable {
     private struct OfflineDeadlines: Sendable {
         var since: NIODeadline
         var isDead: Bool
-        /// One of its clients has connected on this side of the network.
+        /// One of the primary's clients has connected on this side of a possible network partition.
         var isWanted = false
         /// This node has just started, and gossip may not have found the primary yet.
         var isPresumed: Bool = false
@@ -78,14 +78,14 @@ package struct PromotionCore: Sendable {
 
     // MARK: Events
 
-    /// A node is a member, for the first time or again.
+    /// Records that a node has joined or rejoined the cluster.
     ///
-    /// - Parameter resumesSessions: it has started with the sessions of its previous process.
+    /// - Parameter resumesSessions: the node has started with the sessions of its previous process.
     package mutating func onAlive(_ node: NodeID, resumesSessions: Bool) {
         self.members[node.name] = node.epoch
         self.absences[node] = nil
-        // The node's earlier processes are dead. If it has kept their data, their replicas are needed only if they are
-        // already promoted.
+        // The node's earlier processes are dead. If the node has kept their data, a replica of such a process is needed
+        // only if it is already promoted.
         for primary in self.absences.keys where primary.name == node.name {
             if resumesSessions, self.promoted[primary] == nil {
                 self.absences[primary] = nil
@@ -117,7 +117,7 @@ package struct PromotionCore: Sendable {
         self.promoted[primary] = nil
     }
 
-    /// Call it after each event, and regularly.
+    /// Decides what to do with each replica. Call this method after each event, and at regular intervals.
     ///
     /// - Parameters:
     ///   - replicas: the primaries of which this node has complete replicas that are not promoted.

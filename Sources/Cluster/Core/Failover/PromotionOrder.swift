@@ -1,11 +1,12 @@
-/// Decides which of several replica nodes promotes its replica: the first in the primary's own list that is alive and
-/// has one.
+/// Decides which of several replica nodes promotes its replica. The first node in the primary's list that is alive and
+/// holds a replica does so.
 ///
-/// Acknowledgements wait for all in-sync replicas, so each has everything that was acknowledged, and they need not be
-/// compared. A value without I/O or clock.
+/// Acknowledgements wait for all in-sync replicas, so each replica has everything that was acknowledged, and the
+/// replicas need not be compared. A value without I/O or clock.
 package struct PromotionOrder: Sendable {
     private let own: String
-    /// Each primary's list of replica nodes, by its name. Only the lists of its last two processes are kept.
+    /// Each primary's list of replica nodes, by the primary's name. Only the lists of a primary's last two processes
+    /// are kept.
     private var lists: [String: [(primary: NodeID, replicaNodes: [NodeID])]] = [:]
 
     /// - Parameter own: this node's name.

@@ -45,9 +45,9 @@ package struct WillBarrierCore: Sendable {
 
     package init() {}
 
-    /// Whether the response to a claim waits for the wills. It does not wait if the client has already recovered its
-    /// session and is migrating again. The round waits for that migration, so each would block the other until the
-    /// timeout.
+    /// Whether the response to a claim waits for the wills. The response does not wait if the client has already
+    /// recovered its session and is migrating again. The round waits for that migration, so the round and the migration
+    /// would block each other until the timeout.
     package func delays(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) -> Bool {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }
@@ -63,7 +63,8 @@ package struct WillBarrierCore: Sendable {
         return true
     }
 
-    /// Call it after each response, and regularly while a claim is waiting.
+    /// Advances the round, and returns the request to send, if any. Call this method after each response, and at
+    /// regular intervals while a claim is waiting.
     ///
     /// - Parameters:
     ///   - wills: how many wills have been published.

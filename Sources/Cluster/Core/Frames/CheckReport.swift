@@ -33,16 +33,16 @@ package struct CheckReport: Hashable, Sendable {
         }
     }
 
-    /// The number of peers in one part, which keeps it within the acceptor's frame limit.
+    /// The maximum number of peers in one part. This keeps each part within the acceptor's frame limit.
     static let peersPerPart = 64
     /// How many recent states of its table a node reports. The table changes while other nodes are asked, so a replica
-    /// that lags slightly is compared with the state that it should equal.
+    /// that lags slightly is compared with the matching earlier state.
     static let statesMax = 256
     static let reasonBytesMax = 256
     /// The size of an unused field, which remains part of the wire format.
     private static let reservedBytes: Int = 8 * LinkProtocol.retainedBuckets
 
-    /// The number of the request to which this responds.
+    /// The number of the request that this report answers.
     package var request: UInt64
     package var isLast = true
     /// The number of retained messages, and the digests of their buckets.

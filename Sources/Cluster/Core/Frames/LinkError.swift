@@ -1,6 +1,6 @@
 /// Why a cluster link was refused or closed.
 ///
-/// One type for everything a peer can do wrong, so that every link that ends is logged and counted alike.
+/// A single type covers all errors of a peer, so that all link failures are logged and counted in the same way.
 package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The kinds of failure. They decide what the shell does; `detail` is for the log.
     package enum Code: String, Hashable, Sendable {

@@ -220,7 +220,7 @@ extension LinkFrame {
         if response.connectionSerial > 0 { body.writeInteger(response.connectionSerial) }
     }
 
-    /// Appends a name after its length, which is one byte: the configuration refuses longer names.
+    /// Appends a name, preceded by a one-byte length. The configuration refuses names longer than 255 bytes.
     static func encode(name: String, into body: inout ByteBuffer) {
         let bytes = name.utf8.prefix(255)
         body.writeInteger(UInt8(bytes.count))

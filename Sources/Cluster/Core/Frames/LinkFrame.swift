@@ -1,7 +1,8 @@
 package import DunlinClusterTypes
 package import NIOCore
 
-/// The number of a frame's type. A receiver skips unknown types from 128 on. An unknown type below that ends the link.
+/// The number of a frame's type. A receiver skips unknown types of 128 and above, and closes the link on an unknown
+/// type below 128.
 package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case hello = 1
     case helloResponse = 2
@@ -37,7 +38,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case waitingPublisher = 137
     case verifiedPasswords = 138
     case retiredDirectories = 139
-    // Release 0.5.0 sends 140, which is skipped.
+    // Type 140 is not reused: release 0.5.0 sends it, and this release skips it.
     case writeRequest = 141
     case membership = 142
 
@@ -76,7 +77,7 @@ package struct RecordBatch: Hashable, Sendable {
 
 /// One change of a node's table of subscriptions, or one entry of a snapshot of it.
 package struct TableChange: Hashable, Sendable {
-    /// Set if a subscriber has a persistent session.
+    /// The bit of `interest` that is set if a subscriber has a persistent session.
     package static let persistentBit: UInt8 = 4
 
     package var filter: [UInt8]
@@ -86,7 +87,7 @@ package struct TableChange: Hashable, Sendable {
     /// For a share group: twice the number of connected members, plus one if it has offline members.
     package var members: UInt32
 
-    /// A bound on the members that a node can report.
+    /// The upper bound for the value of `members` that a node can report.
     static let membersMax: UInt32 = 1 << 28
 
     package init(filter: [UInt8], interest: UInt8?, members: UInt32 = 0) {

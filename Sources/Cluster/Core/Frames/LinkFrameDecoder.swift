@@ -7,7 +7,8 @@ import Protocol
 /// A frame's length is checked before its body is waited for. Memory is allocated only for bytes that have arrived,
 /// never for what a length or count claims.
 package struct LinkFrameDecoder: Sendable {
-    /// The longest frame accepted, in bytes after its length. It is small before the hello.
+    /// The longest frame accepted, in bytes, excluding the length prefix. The limit is small until the hello has
+    /// arrived.
     package var frameBytesMax: Int
     /// Bytes that have not been decoded yet. The decompressor writes directly into this buffer.
     package var buffer = ByteBuffer()

@@ -10,7 +10,7 @@ package enum LinkProtocol {
     package static let replicationLane: UInt8 = 1
     /// The size limit of a hello or its response. It bounds the memory that an unauthenticated peer can use.
     package static let helloBytesMax = 2_048
-    /// How much longer than its records a frame may be.
+    /// The number of bytes by which a frame may exceed the size of its records.
     package static let frameOverheadBytes = 64
     /// The table of subscriptions, which is the only table.
     package static let subscriptionsTable: UInt8 = 1

@@ -3,7 +3,7 @@ import Support
 
 /// The variable-length integers of the link protocol, which are in the format `LEB128`.
 ///
-/// Most numbers on a link are small, and the fewest bytes are the cheapest to compress.
+/// Most numbers on a link are small, and a shorter encoding takes less CPU time to compress.
 enum LinkInteger {
     /// The length of `value` in bytes.
     static func size(of value: UInt64) -> Int {
@@ -76,7 +76,8 @@ struct BodyReader {
         return bytes
     }
 
-    /// Reads nothing unless all bytes are ASCII. Much faster than `String(validating:as:)`, which is not specialized.
+    /// Reads `length` bytes as text, or reads nothing and returns nil if any byte is not ASCII. This is much faster
+    /// than `String(validating:as:)`, which is not specialized.
     mutating func asciiText(_ length: Int) -> String? {
         guard let text = self.buffer.getString(at: self.buffer.readerIndex, length: length),
             text.utf8.allSatisfy({ $0 < 0x80 })

@@ -10,7 +10,7 @@ enum RecordWalk {
 
     /// The end and kind of one record.
     struct Step {
-        /// The offset after its last byte.
+        /// The offset after the record's last byte.
         var end: Int
         var flags: UInt8
 

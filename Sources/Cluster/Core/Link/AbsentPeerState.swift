@@ -15,7 +15,7 @@ package struct AbsentPeerState: Hashable, Sendable {
         case redirected
     }
 
-    /// What discarding the backlog means for its messages.
+    /// What happens to the messages of the backlog when the backlog is discarded.
     package enum Disposal: Hashable, Sendable {
         /// A promoted replica or the outbox delivers all the messages.
         case storedElsewhere

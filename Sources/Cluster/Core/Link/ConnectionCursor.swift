@@ -12,7 +12,7 @@ package struct ConnectionCursor: Sendable {
         case other
     }
 
-    /// With fewer peers, all entries are relayed at once.
+    /// The fewest peers for which relaying is deferred. With fewer peers, all entries are relayed at once.
     package static let deferringPeersMin: Int = 5
     /// The number of heartbeats for which relaying is deferred: one for the source to announce an entry, one for the
     /// peer to report that it has the entry, and one in reserve.
@@ -33,7 +33,8 @@ package struct ConnectionCursor: Sendable {
 
     /// The serial up to which entries must be relayed now. Call it after sending the direct entries.
     package mutating func relayEnd(before occasion: Occasion, peers: Int) -> UInt64 {
-        // A peer on a new link may have restarted with stale wills, and a node that is gone announces nothing more.
+        // Relay at once if the link is new or the number of peers has changed. A newly linked peer may have restarted
+        // with stale wills, and a node that is gone no longer announces its own entries.
         let hasChanged: Bool = exchange(&self.peers, with: peers) != peers
         if hasChanged || occasion == .messages || peers < Self.deferringPeersMin { return self.direct }
         guard occasion == .heartbeat else { return self.relayed }

@@ -36,16 +36,16 @@ package struct LinkConnector: Hashable, Sendable {
     /// The number of consecutive links that have ended within `briefTime`.
     private var briefLinks: Int = 0
     private var upSince: NIODeadline?
-    /// Whether this process of the peer has accepted a direct link and not closed it gracefully. Only then does a
-    /// refused connection prove its death. Otherwise its listener may not be open yet.
+    /// Whether the peer's current process has accepted a direct link and not closed it gracefully. Only then does a
+    /// refused connection prove that the process is dead. Otherwise, the peer's listener may not be open yet.
     private var wasUp = false
 
     package init() {}
 
     /// The hello was accepted.
     ///
-    /// - Parameter isDirect: whether the link has no relay. A refused connection proves something only after a direct
-    ///   link.
+    /// - Parameter isDirect: whether the link has no relay. A refused connection proves the peer's death only after a
+    ///   direct link.
     package mutating func onUp(isDirect: Bool, now: NIODeadline) {
         self.upSince = now
         self.failures = 0

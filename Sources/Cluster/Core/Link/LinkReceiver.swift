@@ -1,8 +1,8 @@
 /// The receiving end of a peer's message stream. It accepts each numbered record once, however often the connection
 /// breaks. `LinkSender` describes the sequencing.
 ///
-/// It outlives connections. There is one for each name and boot epoch of a peer. If the peer must discard or renumber
-/// its queue, it starts a new stream with a higher number, and the sequence starts again at 1.
+/// A receiver outlives connections. There is one receiver for each name and boot epoch of a peer. If the peer must
+/// discard or renumber its queue, it starts a new stream with a higher number, and the sequence starts again at 1.
 package struct LinkReceiver: Hashable, Sendable {
     /// What to do with a batch.
     package enum Decision: Hashable, Sendable {
@@ -82,7 +82,8 @@ package struct LinkReceiver: Hashable, Sendable {
     /// The peer announces the sequence number with which it continues.
     package mutating func onPosition(nextSequence: UInt64) throws(LinkError) {
         guard self.next == nil, nextSequence > 0 else { throw LinkError(.sequence, "duplicate position frame") }
-        // Any position is valid in a stream that this node does not know, because it has forgotten what came before.
+        // Any position is valid in a stream that this node does not know, because this node may have forgotten the
+        // earlier part of the stream.
         guard nextSequence <= self.highest + 1 || self.highest == 0 || self.isRestored else {
             throw LinkError(
                 .sequence,

@@ -78,13 +78,13 @@ package struct LinkSender: Sendable {
     }
 
     struct Batch: Sendable {
-        /// The sequence number of its first numbered record; 0 if it has none.
+        /// The sequence number of the batch's first numbered record; 0 if the batch has none.
         var first: UInt64
         var wasSent: Bool
         var content: RecordBatch
         /// The value of `taken` at the end of this batch.
         var takenThrough: UInt64
-        /// How many of its records were replaced by placeholders.
+        /// How many of the batch's records were replaced by placeholders.
         var placeholders = 0
 
         var bytes: Int { self.content.records.readableBytes }
@@ -118,7 +118,8 @@ package struct LinkSender: Sendable {
     package private(set) var taken: UInt64 = 0
     /// The number of queued or unacknowledged batches that have sequence numbers.
     private var sequencedBatches = 0
-    /// How many of the `taken` records, counted from the first, the peer either has received or will never receive.
+    /// The number of leading `taken` records that need no more waiting, because the peer has received them or never
+    /// will.
     package private(set) var finished: UInt64 = 0
 
     /// The value of `messages` without any trailing batches of claims and responses, which the peer acknowledges late.
@@ -191,9 +192,10 @@ package struct LinkSender: Sendable {
         self.dropAboveHighWater()
     }
 
-    /// Queues a control message. These do not count towards the byte limit, because the migrating sessions bound them.
+    /// Queues a control message. Control messages do not count towards the byte limit, because the migrating sessions
+    /// bound their total size.
     ///
-    /// - Parameter isLasting: whether it remains valid if the peer is declared dead and then returns.
+    /// - Parameter isLasting: whether the message remains valid if the peer is declared dead and then returns.
     package mutating func enqueue(control body: ByteBuffer, isLasting: Bool = false) {
         self.append(RecordBatch(control: body, isLasting: isLasting))
     }

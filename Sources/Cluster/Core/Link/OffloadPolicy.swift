@@ -9,7 +9,8 @@ package struct OffloadLimits: Sendable {
     package var segmentBytesMin: Int = 12 << 10
     /// A connection uses segments once its large writes add up to this many bytes within `SegmentPolicy.period`.
     package var busyBytes: Int = 512 << 10
-    /// The link loop does a job itself if another loop has not finished it within one to two of these periods.
+    /// The link loop does a job itself if another loop has not finished the job in time. The wait lasts between one and
+    /// two times this value.
     package var timeout: TimeAmount = .milliseconds(100)
 
     package init() {}
@@ -17,8 +18,8 @@ package struct OffloadLimits: Sendable {
 
 /// Decides whether bytes are compressed as an independent segment or as part of the connection's stream.
 ///
-/// Segments can be compressed in parallel, but cannot refer to earlier messages. Only a busy connection makes that
-/// trade.
+/// Segments can be compressed in parallel, but compress less well because they cannot refer to earlier messages. Only a
+/// busy connection therefore uses segments.
 package struct SegmentPolicy: Sendable {
     package static let period: TimeAmount = .milliseconds(100)
 
@@ -44,8 +45,8 @@ package struct SegmentPolicy: Sendable {
     }
 }
 
-/// Assigns jobs to event loops in turn. Loop 0, the link loop, also has the sockets and the sequencing, so it sits out
-/// more rounds the more loops there are.
+/// Assigns jobs to event loops in turn. Loop 0, the link loop, also handles the sockets and the sequencing, so with N
+/// loops it receives a job only in every Nth round.
 package struct WorkerRotation: Sendable {
     /// A loop with this many unfinished jobs is skipped.
     package static let jobsMax: Int = 8

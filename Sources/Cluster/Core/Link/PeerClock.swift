@@ -20,8 +20,8 @@ package struct PeerClock: Hashable, Sendable {
     /// Clock differences below this many milliseconds are ignored. Clocks that NTP synchronizes can differ by that
     /// much, and nodes hold identical records only if they leave expiry times unchanged.
     static let differenceMin: Int64 = 250
-    /// Subtracted from the difference, because even the fastest sample was delayed. No message may get a longer
-    /// lifetime than its publisher gave it. [MQTT-3.3.2-6]
+    /// The milliseconds that are subtracted from the measured clock difference, because even the fastest sample was
+    /// delayed. No message may get a longer lifetime than its publisher gave it. [MQTT-3.3.2-6]
     static let delayMax: Int64 = 100
     /// After this many samples, a new search for the smallest difference begins.
     static let samplesMax = 120

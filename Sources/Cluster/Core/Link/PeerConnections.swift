@@ -16,7 +16,7 @@ package struct PeerConnections: Sendable {
         self.receipts = [node: UInt64.max]
     }
 
-    /// Returns the source to record for the page's entries.
+    /// Records a page from the peer, and returns the position to store as the source of the page's entries.
     package mutating func onPage(_ page: ConnectionPage) -> ConnectionPosition {
         if !page.receipts.isEmpty {
             self.receipts.removeAll(keepingCapacity: true)

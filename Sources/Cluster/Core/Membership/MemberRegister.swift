@@ -60,7 +60,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         package var member: String
         /// The boot epoch of the last process that used the directory.
         package var epoch: UInt64
-        /// Its sessions were recovered or given up, or it had none.
+        /// The directory's sessions were recovered or given up, or the directory had no sessions.
         package var isSettled: Bool
     }
 

@@ -1,6 +1,7 @@
 package import NIOCore
 
-/// Decides which member a node with a new name replaces. It replaces at most one, during its first hour.
+/// Decides which member a node with a new name replaces. A node replaces at most one member, and only during its first
+/// hour.
 ///
 /// A value without I/O or clock. `RegisterKeeper` drives it.
 package struct ReplacementChoice: Sendable {
@@ -12,7 +13,7 @@ package struct ReplacementChoice: Sendable {
     private var until: NIODeadline
     private var hasSeenRegister: Bool = false
     private var address: String?
-    /// The members that the cluster had when this node joined, and that it has never linked with.
+    /// The members that the cluster had when this node joined, and with which this node has never linked.
     private var unmet: Set<String> = []
     private var met: Set<String> = []
     /// The members that were serving persistent sessions when this node joined.
@@ -35,7 +36,8 @@ package struct ReplacementChoice: Sendable {
         if !self.hasSeenRegister { self.met.insert(name) }
     }
 
-    /// This node begins to accept clients. A cluster without persistent sessions is still being set up.
+    /// Records the running members when this node begins to accept clients. None are recorded if the cluster has no
+    /// persistent sessions, because such a cluster is still being set up.
     package mutating func onServing(peers: Set<String>, haveSessions: Bool) {
         if haveSessions, peers.count >= Self.runningMembersMin { self.running = peers }
     }

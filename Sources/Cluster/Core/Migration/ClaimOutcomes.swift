@@ -3,9 +3,9 @@ import NIOCore
 
 /// Remembers how recent migrations ended, for nodes that were unreachable at the time.
 ///
-/// Control messages to a node are dropped when it is declared dead. If it is alive after all, it is still keeping
-/// sessions for this node or waiting for them, and their clients wait too. The outcomes are therefore repeated as soon
-/// as it returns.
+/// Control messages to a node are dropped when the node is declared dead. If that node is alive after all, it is still
+/// keeping sessions for this node or waiting for sessions, and their clients wait too. The outcomes are therefore
+/// repeated as soon as the node returns.
 struct ClaimOutcomes: Sendable {
     private struct Ending: Sendable {
         var message: MigrationMessage

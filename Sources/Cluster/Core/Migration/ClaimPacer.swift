@@ -28,14 +28,17 @@ package struct ClaimPacer<Claim> {
             self.awaited = awaited
         }
 
-        /// A minority of unresponsive peers must not slow down all clients.
+        /// Whether more than half of the peers have not responded. A minority of unresponsive peers must not slow down
+        /// all clients.
         var isRoundOpen: Bool { self.awaited * 2 > self.peers }
-        /// Peers that are still busy with the last batch would not respond to another one sooner.
+        /// The number of claims that fills a batch. It is larger in an open round, because peers that are still busy
+        /// with the last batch would not respond to another one sooner.
         var batchSize: Int { self.isRoundOpen ? 512 : min(64, max(8, 4 * self.peers)) }
         /// Unless the cluster is overloaded, this delay and the wait for a bypass add up to less than 250 ms.
         var delayMax: TimeAmount { self.isRoundOpen ? self.burstDuration : min(self.burstDuration, .milliseconds(120)) }
         var burstDuration: TimeAmount { .milliseconds(Int64(min(200, 7 * self.peers))) }
-        /// A pause of this length ends a batch, because the next clients may be waiting for these to connect.
+        /// A pause of this length ends a batch, because further clients may be waiting until the clients in the batch
+        /// have connected.
         var pause: TimeAmount { .milliseconds(Int64(min(30, max(1, self.peers)))) }
     }
 

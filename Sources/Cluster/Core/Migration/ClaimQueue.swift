@@ -11,7 +11,8 @@ package import NIOCore
 package struct ClaimQueue<Claim> {
     private struct Source {
         var running = 0
-        /// Oldest first. Some may already have been removed from `waiting` by `take`.
+        /// The clients whose claims wait for this source, oldest first. `take` may already have removed some of them
+        /// from `waiting`.
         var clients: Deque<String> = []
         /// When a session or page last arrived from this source, or the first claim began.
         var progressAt: NIODeadline
@@ -22,7 +23,7 @@ package struct ClaimQueue<Claim> {
     private var sources: [String: Source] = [:]
     /// The waiting claims, by client. Each of these clients has a session on this node, which limits their number.
     private var waiting: [String: (claim: Claim, source: String)] = [:]
-    /// The sources, by claim number.
+    /// The source of each running claim, by claim number.
     private var running: [UInt64: String] = [:]
 
     /// - Parameter stallMax: the limit is lifted if no session arrives from a node for this long. Its clients would

@@ -3,7 +3,7 @@ import NIOCore
 
 /// The clients that a node has sessions for, as a Bloom filter with one hash function.
 ///
-/// It may contain other clients too. Each census has a different seed, so such errors do not repeat.
+/// The filter may report false positives. Each census has a different seed, so the same false positives do not recur.
 package struct ClientCensus: Hashable, Sendable {
     private static let bytesPerClient: Int = 2
 

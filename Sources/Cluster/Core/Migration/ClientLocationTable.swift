@@ -10,9 +10,10 @@ package struct ClientLocationTable: Sendable {
     package struct Holders: Hashable, Sendable {
         /// Where the client connected last.
         package var last: String
-        /// The epoch of that connection.
+        /// The epoch of the client's last connection.
         var epoch: UInt64
-        /// Where the client connected before that. If the session did not migrate, it is still there.
+        /// The node to which the client connected before `last`. If the session did not migrate, it is still on that
+        /// node.
         var previous: String?
     }
 
@@ -28,7 +29,8 @@ package struct ClientLocationTable: Sendable {
     static let countMin = 780_000
 
     private let countMin: Int
-    /// By hash of the client identifier. When `recent` is full it becomes `older`, and the old `older` is forgotten.
+    /// The entries, by hash of the client identifier. When `recent` is full, it replaces `older`, whose entries are
+    /// forgotten.
     private var recent: [UInt64: Entry] = [:]
     private var older: [UInt64: Entry] = [:]
     private var numbers: [String: UInt16] = [:]
@@ -67,8 +69,8 @@ package struct ClientLocationTable: Sendable {
         self.put(entry, key)
     }
 
-    /// A connection with this epoch now has the session on this node. Only a node to which the client has connected
-    /// since then still needs to be asked for it.
+    /// Forgets where a client has connected up to this epoch, because its session is now on this node. Only a node to
+    /// which the client has connected since then still needs to be asked for the session.
     mutating func forget(_ clientID: String, upTo epoch: UInt64) {
         let key = Self.key(clientID)
         let entry = self.recent.removeValue(forKey: key) ?? self.older.removeValue(forKey: key)
@@ -76,7 +78,7 @@ package struct ClientLocationTable: Sendable {
         self.put(Entry(epoch: entry.epoch, last: entry.last), key)
     }
 
-    /// Removes a node from the entries of clients that it no longer has sessions for.
+    /// Removes a node from the entries of the clients for which, according to its census, the node has no session.
     mutating func prune(_ node: String, by census: ClientCensus) {
         // Removing a few entries does not justify a pass over a large table.
         guard let number = self.numbers[node], self.notes[Int(number)] * 4 * self.numbers.count >= self.count else {

@@ -104,7 +104,8 @@ struct IncomingMigration: Sendable {
         return transfer.awaitedMarkers.isEmpty && (receipt.awaitedBacklogs?.isEmpty ?? true)
     }
 
-    /// Lagging peers whose backlogs the source can still send before the session is used; nil until its last part.
+    /// Lagging peers whose backlogs the source can still send before the session is used; nil until the session's last
+    /// part has arrived.
     var missingBacklogs: Set<NodeID>? {
         guard case .received(let transfer, let receipt) = self.phase, receipt.awaitedBacklogs != nil else { return nil }
         return transfer.laggingPeers.intersection(self.marked)
@@ -140,7 +141,7 @@ struct IncomingMigration: Sendable {
     /// The last part of the session state has arrived.
     ///
     /// - Parameter known: the nodes and promoted replicas that this node knows, except the source.
-    /// - Returns: those that the source does not know, which need no marker.
+    /// - Returns: the nodes in `known` that the source does not know. They need no marker.
     mutating func onLastPart(known: Set<NodeID>) -> Set<NodeID> {
         guard let transfer = self.transfer else { return [] }
         let unmet: Set<NodeID> = known.subtracting(transfer.queried).subtracting(transfer.laggingPeers)

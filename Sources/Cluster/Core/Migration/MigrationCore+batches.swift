@@ -21,7 +21,7 @@ extension MigrationCore {
         return true
     }
 
-    /// Equivalent to the response `none` for each claim.
+    /// Handles the response `none` from one peer to each of these claims.
     package mutating func onNoSessions(_ numbers: [UInt64], from peer: String, now: NIODeadline) -> [Action] {
         self.onHeard(peer)
         let node: NodeID = self.peers.presumedID(of: peer)
@@ -54,7 +54,8 @@ private struct EarlyResponse {
 }
 
 extension MigrationCore.Claim {
-    /// Records the response if several others are outstanding, so that it cannot decide anything.
+    /// Records the response if several other responses are outstanding, in which case it cannot finish the claim.
+    /// Otherwise returns false.
     fileprivate mutating func record(_ response: inout EarlyResponse) -> Bool {
         guard self.awaited.count > 2, !self.isOverdue, self.incoming.isEmpty, self.replicas.isEmpty,
             !self.paging.isActive

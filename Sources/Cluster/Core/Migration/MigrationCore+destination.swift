@@ -115,8 +115,9 @@ extension MigrationCore {
         return self.finishIfDone(number, now: now)
     }
 
-    /// The source declared this node dead, and has taken back the session that it had begun to send. The claim
-    /// restarts, unless the client has received a session from another node. The two are then merged later.
+    /// Handles a source that has declared this node dead, and has taken back the session that it had begun to send. The
+    /// claim restarts, unless the client has received a session from another node. In that case, the two sessions are
+    /// merged later.
     private mutating func onTakenBack(_ number: UInt64, _ source: String, now: NIODeadline) -> [Action] {
         guard let claim = self.claims[number] else { return [] }
         RecoveryBranch.claimRestartsAfterRollback.mark()
@@ -158,14 +159,16 @@ extension MigrationCore {
         self.noteResponse(number, of: peer)
         let isFirst = self.claims[number]?.awaited.remove(peer) != nil || isMissed
         if isFirst {
-            // The peer has the session of its previous process, so no replica of it is needed.
+            // The peer still has the session of its previous process, so the claim need not wait for a replica of the
+            // peer.
             if let replicas = self.claims[number]?.replicas {
                 self.claims[number]?.replicas = replicas.filter { $0.key.name != peer }
             }
             self.onFound(number, epoch: epoch, at: peer)
         }
-        // The peer was declared dead while it was sending the session, and is starting again. It has also received the
-        // messages that arrived here meanwhile. Its first response may have arrived after the claim was repeated.
+        // The peer may have been declared dead while it was sending the session, and is then starting again. The
+        // messages that arrived here meanwhile have reached the peer too, so they are dropped here. The peer's first
+        // response may also have arrived after the claim was repeated.
         var incoming = self.claims[number]?.incoming[peer]
         let isRepeated = incoming.map { isFirst || $0.awaitsState } ?? false
         let dropped = isRepeated ? self.drop(number, peer) : []
@@ -176,7 +179,7 @@ extension MigrationCore {
             unsettled: part.laggingPeers
         )
         guard var incoming, let subscriptions else {
-            // The claim had stopped waiting for this node.
+            // The claim had stopped waiting for this peer.
             guard part.isLast else { return dropped }
             let compare = self.late.onResponse(to: number, from: peer).map { clientID in
                 Action.compare(HeldSession(clientID: clientID, epoch: epoch), peer: peer)
@@ -298,7 +301,8 @@ extension MigrationCore {
             claim.refusal = .interrupted
             RecoveryBranch.claimMissedAdoption.mark()
         }
-        // Two users can each create a session with one client ID during a network partition. Each keeps its own.
+        // Two users can each create a session with the same client ID during a network partition. Each user keeps their
+        // own session.
         if claim.refusal == .notAuthorized, claim.message.userName != nil, !claim.message.isTransfer,
             !claim.isNew || !claim.incoming.isEmpty
         {

@@ -24,8 +24,8 @@ extension MigrationCore {
 
     // MARK: The destination
 
-    /// Records which backlogs an arriving session must wait for. It waits for none whose source or lagging peer is
-    /// dead.
+    /// Records which backlogs an arriving session must wait for. The session does not wait for a backlog whose source
+    /// or lagging peer is dead.
     mutating func awaitEarlyResiduals(_ number: UInt64, _ source: String, now: NIODeadline) {
         guard let missing = self.claims[number]?.incoming[source]?.missingBacklogs else { return }
         let awaited: Set<NodeID> = missing.filter {

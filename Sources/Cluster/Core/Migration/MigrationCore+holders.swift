@@ -66,7 +66,8 @@ extension MigrationCore {
             for session in sessions { self.recentMigrations.forget(session.clientID, from: node) }
         }
         self.noteOvertaken(sessions, by: peer)
-        // Handle this even if this node's link to the peer is not up yet, because the peer sends its list only once.
+        // Confirm the listed migrations even if this node's link to the peer is not up yet, because the peer sends its
+        // list only once.
         let taken = self.onListedByDestination(sessions, by: peer, now: now)
         guard self.peers.isReachable(peer, now: now) else {
             for session in sessions { self.peers.compareLater(session.clientID, epoch: session.epoch, at: peer) }

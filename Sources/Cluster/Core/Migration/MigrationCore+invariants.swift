@@ -18,7 +18,8 @@ extension MigrationCore {
                 return "the departure of \(outgoing.claim.clientID) holds an earlier claim"
             }
         }
-        // The timer would fire continuously, and the event loop would never read its sockets.
+        // If a deadline stayed due after `onTime`, the timer would fire continuously, and the event loop would never
+        // read its sockets.
         if self.nextDeadline ?? .distantFuture <= now {
             var copy: MigrationCore = self
             _ = copy.onTime(now)

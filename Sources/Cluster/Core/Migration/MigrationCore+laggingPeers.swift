@@ -31,7 +31,7 @@ extension MigrationCore {
 
     package func isKnown(_ node: NodeID) -> Bool { self.id(of: node.name) == node }
 
-    /// A node has become a member, for the first time or again.
+    /// Records that a node has joined or rejoined the cluster.
     package mutating func onKnown(_ peer: String, epoch: UInt64, now: NIODeadline) -> [Action] {
         let node = NodeID(name: peer, epoch: epoch)
         let isNew = !self.isKnown(node)
@@ -59,7 +59,8 @@ extension MigrationCore {
         return actions
     }
 
-    /// Sessions reject lagging peers by name. Ends the rejections that were meant for another process with this name.
+    /// Ends the rejections that were meant for another process with this node's name. Sessions reject lagging peers by
+    /// name, so they would otherwise reject the new process too.
     private mutating func acceptFromOthers(than node: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.laggingPeerTracker.sortedKeys {

@@ -33,7 +33,7 @@ extension MigrationCore {
         private var unclaimed: Set<String>
         /// Sessions that are offered and still here, by client.
         var open: [String: Offer] = [:]
-        /// By peer, the time before which none of its offers expires.
+        /// For each peer, the time before which none of the offers to that peer expires.
         private var extendedUntil: [String: NIODeadline] = [:]
         private var expectsClientsUntil = NIODeadline.distantPast
         private var lastPeer = 0
@@ -62,19 +62,19 @@ extension MigrationCore {
             return nil
         }
 
-        /// A client has claimed or discarded its session. If it were offered anyway, the peer would treat it as a
-        /// second session.
+        /// Withdraws a session that its client has claimed or discarded. If the session were offered anyway, the peer
+        /// would treat it as a second session.
         mutating func withdraw(_ client: String, now: NIODeadline) {
             if self.unclaimed.remove(client) != nil { self.expectsClientsUntil = now + Self.clientInterval }
         }
 
-        /// The sessions that have not been offered yet stay here.
+        /// Stops offering sessions. Those that have not been offered yet stay on this node.
         mutating func giveUp() {
             self.waiting = []
             self.unclaimed = []
         }
 
-        /// The next linked peer, each in turn.
+        /// Returns the next linked peer in round-robin order.
         mutating func nextPeer(among linked: Set<String>) -> String? {
             for _ in self.peers {
                 self.lastPeer += 1
@@ -116,7 +116,8 @@ extension MigrationCore {
     }
 
     mutating func offerMore(now: NIODeadline) -> [Action] {
-        // Take the value out, because with a second reference the first change would copy all waiting sessions.
+        // Move the value out of `self.offers`. With a second reference to it, the first change would copy all waiting
+        // sessions.
         guard var offers = self.offers.take() else { return [] }
         var offered: [String: [OfferedSession]] = [:]
         while let session = offers.nextSession(now: now) {
@@ -144,7 +145,7 @@ extension MigrationCore {
         return [.send(.handedOff(claim: claim.number, holder: holder), to: peer)]
     }
 
-    /// The sessions that were not claimed in time stay here.
+    /// Drops the offers that have timed out, so that their sessions stay on this node, and offers further sessions.
     mutating func onOfferTime(_ now: NIODeadline) -> [Action] {
         guard let offers = self.offers else { return [] }
         for (client, offer) in offers.open where offers.deadline(of: offer) <= now {

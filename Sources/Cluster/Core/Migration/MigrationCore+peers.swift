@@ -42,16 +42,16 @@ extension MigrationCore {
         return actions + self.onLaggingPeerLink(peer, now: now) + self.queryPrimary(peer, now: now)
     }
 
-    /// No migration is cancelled, because the link retransmits unacknowledged messages unless the peer is declared
-    /// dead.
+    /// Records that the link to a peer is down. No migration is cancelled, because the link retransmits unacknowledged
+    /// messages unless the peer is declared dead.
     package mutating func onLinkDown(_ peer: String, now: NIODeadline) {
         self.peers.onLinkDown(peer, now: now)
         self.bypass.onLinkDown(peer)
         self.onLaggingPeerLinkDown(peer)
     }
 
-    /// The peer is declared dead or has left. The control messages in flight to it are dropped, unless they are
-    /// lasting.
+    /// Handles a peer that is declared dead or has left. The control messages in flight to the peer are dropped, unless
+    /// they have `isLasting` set.
     ///
     /// - Parameter hasReplicas: the peer has replicas, one of which may be promoted soon.
     /// - Parameter isStopping: this node is shutting down, so it must not store part of a session that the peer keeps.

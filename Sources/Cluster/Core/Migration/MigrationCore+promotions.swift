@@ -92,7 +92,7 @@ extension MigrationCore {
 
     /// A replica of `primary` contains the claimed session.
     mutating func onReplica(_ number: UInt64, of primary: NodeID, now: NIODeadline) -> [Action] {
-        // A replica of this node itself adds nothing that this node does not know.
+        // Ignore a replica of this node, because this node knows its own sessions.
         guard let claim = self.claims[number], primary.name != self.name, claim.isForAnyNode,
             !claim.responded.contains(primary)
         else { return [] }
@@ -252,7 +252,8 @@ extension MigrationCore {
         for outgoing in self.outgoing.values where outgoing.awaitsPromotedReplica {
             let key: ClaimKey = outgoing.key
             guard key.destination == primary?.name ?? peer else { continue }
-            // If its client has connected there since, the session may be a new one. It is then taken back and merged.
+            // If the client has connected to the peer since, the listed session may be a new one. The departing session
+            // is then taken back, and the two are merged.
             guard !outgoing.held.contains(where: { $0.from == peer }), primary?.epoch ?? 0 <= key.bootEpochMax else {
                 continue
             }

@@ -6,7 +6,7 @@ package import NIOCore
 extension MigrationCore {
     package var isAtResidualRouteLimit: Bool { self.residualRoutes.isFull }
 
-    /// Whether a node that this one knows may still send messages here for a session that has left.
+    /// Whether any known node may still send messages to this node for a session that has left.
     package func awaitsBacklog(_ key: ClaimKey) -> Bool {
         self.residualRoutes[key]?.nodes.contains { self.isKnown($0) } ?? false
     }
@@ -19,7 +19,7 @@ extension MigrationCore {
     /// The destination has stored the session.
     mutating func onTaken(_ key: ClaimKey, _ laggingPeers: [NodeID], now: NIODeadline) -> [Action] {
         guard let outgoing = self.outgoing[key], case .sent(let session, _, let wait) = outgoing.phase else {
-            // This is a repetition, or the session has been taken back.
+            // The destination has repeated its `taken`, or this node has taken the session back.
             guard self.residualRoutes[key] == nil, self.outgoing[key] == nil else { return [] }
             return self.emptyResiduals(key, laggingPeers)
         }

@@ -4,7 +4,8 @@ package import NIOCore
 /// The source's side of a migration.
 extension MigrationCore {
     mutating func onClaim(_ claim: MigrationMessage.Claim, from peer: String, now: NIODeadline) -> [Action] {
-        // This also applies to a deferred claim, because the session may have arrived from that peer in the meantime.
+        // Forget the migration for a deferred claim too, because the session may have arrived from the peer in the
+        // meantime.
         self.recentMigrations.forget(claim.clientID, from: self.peers.presumedID(of: peer))
         if let own = self.claims.connection(of: claim.clientID) {
             if (own.message.epoch, self.name) > (claim.epoch, peer)
@@ -76,7 +77,8 @@ extension MigrationCore {
             return self.reportHolder(outgoing.claim, to: key.destination)
                 + [.send(.response(claim: key.number, .none, epoch: 0), to: key.destination)] + self.end(key, now: now)
         case .claiming:
-            // Retry instead of waiting, because the other claim may be waiting for this node's.
+            // Retry the peer's claim later instead of holding it, because this node's own claim may be waiting for the
+            // peer's claim.
             guard !outgoing.isCancelled else { return self.end(key, now: now) }
             self.outgoing.addRetry(of: outgoing)
             return [.retry(outgoing.claim, from: key.destination)] + self.end(key, now: now)

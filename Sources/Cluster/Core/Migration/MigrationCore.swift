@@ -80,7 +80,8 @@ package struct MigrationCore: Sendable {
         /// How long a session rejects a lagging peer's messages once that peer is linked again. Afterwards it accepts
         /// them even without a marker.
         package var laggingPeerTimeout = TimeAmount.seconds(10)
-        /// How long a lagging peer's messages wait behind its marker for the earlier ones that the source forwards.
+        /// How long a lagging peer's messages that follow its marker wait for the earlier messages, which the source
+        /// forwards.
         package var holdTimeout = TimeAmount.seconds(2)
         /// How long a migration waits for the promoted replica of a failed node that may have the session.
         package var promotedReplicaTimeout = TimeAmount.seconds(5)
@@ -127,7 +128,8 @@ package struct MigrationCore: Sendable {
         case markerForDeparting(ClaimKey, origin: String)
         /// Encode the session when it has all messages from before the markers; `onCaptured` follows.
         case capture(ClaimKey)
-        /// The destination has the session. If its routes stay, `takeResidual` and `forget` follow.
+        /// Remove the session, which the destination now has. If its routes are kept, `takeResidual` and `forget`
+        /// follow.
         case leave(ClaimKey, keepsRoutes: Bool)
         /// Encode the messages that a lagging peer sent before its marker; `onResidualTaken` follows.
         case takeResidual(ClaimKey, node: NodeID)
@@ -149,7 +151,7 @@ package struct MigrationCore: Sendable {
         /// Add a part of the session state; `onComplete` follows the last part.
         case absorb(UInt64, source: String, ByteBuffer, isLast: Bool)
         case abandon(UInt64, source: String)
-        /// Precedes `finish`. The session rejects messages from these nodes until `acceptFrom`.
+        /// Make the session reject messages from these nodes until `acceptFrom`. This action precedes `finish`.
         case rejectFrom(UInt64, source: String, Set<String>)
         /// Add the messages of a lagging peer that the source has forwarded.
         case addResidual(UInt64, source: String, clientID: String, ByteBuffer, isLast: Bool)
@@ -162,11 +164,11 @@ package struct MigrationCore: Sendable {
         case release(String)
         /// List this node's sessions to the peer, in `owned` messages.
         case listSessions(String)
-        /// A client may have sessions on two nodes. Call `onMerge` if the one here is newer, and announce it to the
-        /// peer if it is older.
+        /// Compare a peer's session with the client's session on this node, if there is one. Call `onMerge` if the
+        /// local session is newer, and announce it to the peer if it is older.
         case compare(HeldSession, peer: String)
-        /// Create an empty session for one that the peer offers and call `onMerge`, unless the client already has a
-        /// session here.
+        /// Create an empty session to receive the session that the peer offers, and call `onMerge`. Do nothing if the
+        /// client already has a session here.
         case adopt(OfferedSession, peer: String)
         /// In a promoted replica, delete a session that had already migrated away from the primary.
         case discard(OfferedSession)

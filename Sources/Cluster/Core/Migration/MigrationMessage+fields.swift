@@ -1,6 +1,6 @@
 import NIOCore
 
-/// The fields of a `MigrationMessage`.
+/// Writes the fields of a `MigrationMessage`.
 extension ByteBuffer {
     /// Writes everything but the claim's number.
     mutating func writeFields(of claim: MigrationMessage.Claim) {
@@ -14,7 +14,8 @@ extension ByteBuffer {
         if let stamp: Int64 = claim.deletionStamp { self.writeLinkInteger(UInt64(clamping: stamp)) }
     }
 
-    /// The claim numbers in a batch are nearly consecutive, so their differences take one byte each.
+    /// Writes a claim number as its difference from the previous one. The numbers in a batch are nearly consecutive, so
+    /// each difference takes one byte.
     mutating func writeNumber(_ number: UInt64, after last: inout UInt64) {
         self.writeLinkInteger(number &- last)
         last = number

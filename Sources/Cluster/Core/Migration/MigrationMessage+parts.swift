@@ -13,7 +13,7 @@ extension MigrationMessage {
         return parts.isEmpty ? [bytes] : parts
     }
 
-    /// Lists of at most 1,000 sessions each.
+    /// Splits a list of sessions into `owned` messages of at most 1,000 sessions each.
     package static func owned(all sessions: [HeldSession]) -> [MigrationMessage] {
         stride(from: 0, to: sessions.count, by: 1_000).map {
             .owned(Array(sessions[$0..<min($0 + 1_000, sessions.count)]))

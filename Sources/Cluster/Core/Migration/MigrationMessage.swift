@@ -27,11 +27,12 @@ package enum MigrationMessage: Hashable, Sendable {
         package var userName: String?
         /// No client has connected: the sender adopts the session, or merges it with its own copy.
         package var isTransfer: Bool
-        /// The sender already has a session for the client, so finding one there later proves nothing about this claim.
+        /// The sender already has a session for the client. If the sender later lists the client, that does not prove
+        /// that this claim has succeeded.
         package var isMerge: Bool = false
         /// The sender has a residual queue for the client, which looks like a session after a restart or failover.
         package var hasResidualQueue: Bool = false
-        /// See `SessionClaim.deletionStamp`.
+        /// The value of `SessionClaim.deletionStamp`, which is described there.
         package var deletionStamp: Int64?
 
         package init(
@@ -52,8 +53,8 @@ package enum MigrationMessage: Hashable, Sendable {
     }
 
     package enum Decision: UInt8, Hashable, Sendable {
-        /// The sender has no session for the client. With a nonzero epoch, it had declared the receiver dead and may
-        /// have one.
+        /// With epoch 0, the sender has no session for the client. With a nonzero epoch, the sender may have a session,
+        /// and the receiver must repeat its claim, for example because it had been declared dead.
         case none = 0
         /// The client has connected to the sender as well, and that connection stays.
         case refused = 1
@@ -102,11 +103,13 @@ package enum MigrationMessage: Hashable, Sendable {
     case migrated([OfferedSession])
     /// A node other than the receiver has a replica of everything that the sender has stored up to this batch.
     case replicatedElsewhere(batch: UInt64)
-    /// The completed failovers, by member name. It is the last message about failovers on a new link.
+    /// The completed failovers, by member name. On a new link, this is the last of the messages about failovers.
     case failoverRecords([String: LinkHello.FailoverRecord])
-    /// The sender's in-sync replica nodes. If it dies, the first of them that is alive promotes its replica.
+    /// The sender's in-sync replica nodes. If the sender dies, the first of these nodes that is alive promotes its
+    /// replica.
     case replicaNodes([NodeID])
-    /// The sender has no replica of this node that it could promote, so the next replica node need not wait for it.
+    /// The sender has no replica of `primary` that it could promote, so the next replica node need not wait for the
+    /// sender.
     case noReplica(primary: NodeID)
     /// From a promoted replica whose peers have acknowledged its wills: asks when the wills have also reached the
     /// sessions that are migrating to the receiver.
@@ -146,7 +149,8 @@ extension MigrationMessage {
     package var isLasting: Bool {
         switch self {
         case .marker, .residual, .noSessions, .residualStored: true
-        // The receiver may not have declared the sender dead. It then does not repeat its claim, and its client waits.
+        // The receiver may not have declared the sender dead, and then does not repeat its claim. Without this
+        // response, its client would keep waiting.
         case .response(_, let decision, let epoch): decision != .none || epoch == 0
         default: false
         }
@@ -155,7 +159,7 @@ extension MigrationMessage {
     /// The approximate number of a session's bytes in one message.
     package static let partBytes = 128 << 10
 
-    /// `PageMessage.Kind` has the values from 32 to 39.
+    /// The first byte of a control message. The values from 32 to 39 are reserved for `PageMessage.Kind`.
     private enum Kind: UInt8 {
         case claim = 1
         case response = 2

@@ -12,8 +12,8 @@ struct MigrationPeers: Sendable {
     /// A promoted replica's request to be told when its wills have reached all sessions here.
     struct Barrier: Equatable, Sendable {
         let number: UInt64
-        /// The migrations to this node that were running when the request arrived. Later migrations find the wills in
-        /// their sessions.
+        /// The migrations to this node that were running when the request arrived. Sessions that migrate later already
+        /// contain the wills.
         let claims: [UInt64]
         var wasLaggingPeer: Bool = false
     }
@@ -24,7 +24,7 @@ struct MigrationPeers: Sendable {
         var isAlive: Bool = false
         /// The boot epoch of the process whose messages may still arrive, even if it has been declared dead.
         var epoch: UInt64?
-        /// When the oldest claim since the peer's last response was sent to it.
+        /// When the first claim since the peer's last response was sent to the peer.
         var awaitedSince: NIODeadline?
         var isLoggedUnresponsive: Bool = false
         /// When the peer was declared dead. It is set only while the peer has replicas, may be alive, and none of its
@@ -38,7 +38,8 @@ struct MigrationPeers: Sendable {
         var barrier: Barrier?
     }
 
-    /// A link that broke less than this long ago is usually restored at once.
+    /// How long a peer still counts as reachable after its link breaks, because a broken link is usually restored at
+    /// once.
     private let gracePeriod: TimeAmount
     private var records: [String: Record] = [:]
     /// The peers whose links are up. Claims share this set's storage.
@@ -64,7 +65,7 @@ struct MigrationPeers: Sendable {
 
     func id(of name: String) -> NodeID? { self.records[name]?.epoch.map { NodeID(name: name, epoch: $0) } }
 
-    /// As `id(of:)`, but with epoch 0 for an unknown peer.
+    /// Returns the peer's name and boot epoch, with epoch 0 if the peer is unknown.
     func presumedID(of name: String) -> NodeID { self.id(of: name) ?? NodeID(name: name, epoch: 0) }
 
     /// The processes whose messages may still arrive.
@@ -83,7 +84,7 @@ struct MigrationPeers: Sendable {
 
     /// The peer has left or is declared dead. Its process stays known until `onLost`.
     ///
-    /// - Parameter replicaNodeDeadline: nil if it has no replicas.
+    /// - Parameter replicaNodeDeadline: nil if the peer has no replicas.
     mutating func onAbsent(_ name: String, replicaNodeDeadline: NIODeadline?, now: NIODeadline) {
         for (other, record) in self.records where record.replicaNodeDeadline ?? .distantFuture <= now {
             self.update(other) { $0.replicaNodeDeadline = nil }
@@ -165,7 +166,7 @@ struct MigrationPeers: Sendable {
         return min(awaitedSince, since)
     }
 
-    /// - Returns: whether this is a change, which should be logged.
+    /// - Returns: whether the peer's state has changed, in which case the caller should log it.
     mutating func setLoggedUnresponsive(_ isLogged: Bool, _ name: String) -> Bool {
         self.update(name) { exchange(&$0.isLoggedUnresponsive, with: isLogged) != isLogged }
     }

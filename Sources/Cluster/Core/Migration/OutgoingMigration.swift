@@ -46,7 +46,7 @@ package struct OutgoingMigration: Sendable {
         var deadline: NIODeadline?
     }
 
-    /// The nodes that the encoded session does not cover.
+    /// The nodes whose markers had not arrived when the session was encoded.
     struct Snapshot: Sendable {
         /// Nodes whose messages from before their markers may be missing.
         let laggingPeers: Set<NodeID>

@@ -4,8 +4,8 @@ package struct OutgoingMigrationTable: Sendable {
     private var keysByClient: [String: ClaimKey] = [:]
     /// The keys of the migrations, by the number of the earlier migration that brought each session here.
     private var keysByMigration: [UInt64: ClaimKey] = [:]
-    /// Claims that arrived while their clients were connecting here. The epoch is that of the local connection once it
-    /// has its session, and 0 before.
+    /// Claims that arrived while their clients were connecting here. `localEpoch` is 0 until the local connection has
+    /// its session, and is then the epoch of that connection.
     private var retries: [ClaimKey: (clientID: String, localEpoch: UInt64)] = [:]
 
     var count: Int { self.migrations.count }
@@ -64,7 +64,8 @@ package struct OutgoingMigrationTable: Sendable {
     /// - Returns: the epoch that the claim must exceed.
     mutating func removeRetry(_ key: ClaimKey) -> UInt64 { self.retries.removeValue(forKey: key)?.localEpoch ?? 0 }
 
-    /// A client has its session here. A retried claim must be newer to close its connection.
+    /// Records that a client's connection to this node has its session. A retried claim must have a higher epoch to
+    /// close that connection.
     mutating func onConnected(_ clientID: String, epoch: UInt64) {
         for (key, retry) in self.retries where retry.clientID == clientID { self.retries[key]?.localEpoch = epoch }
     }

@@ -3,9 +3,11 @@ import NIOCore
 
 /// The sessions that have recently migrated to this node.
 ///
-/// If their source dies, its replica may date from before they left. The promoted replica must not hand them out again.
+/// If the source of such a session dies, its replica may date from before the session left. The promoted replica must
+/// not hand the session out again.
 struct RecentMigrations: Sendable {
-    /// Replicas lag by seconds at most. A session is remembered for at least this long, and at most twice as long.
+    /// A session is remembered for at least this long, and at most twice as long. That is enough, because replicas lag
+    /// by seconds at most.
     private static let time = TimeAmount.seconds(30)
 
     private var recent: [NodeID: [String: OfferedSession]] = [:]

@@ -1,7 +1,7 @@
 package import NIOCore
 
-/// Decides when the source of a migration stops waiting for the destination to confirm a backlog, and moves it to the
-/// outbox.
+/// Decides when the source of a migration stops waiting for the destination to confirm a backlog, and moves the backlog
+/// to the outbox.
 package struct ResidualDelivery: Sendable {
     package enum Destination: Hashable, Sendable {
         case linked

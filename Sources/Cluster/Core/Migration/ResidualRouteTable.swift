@@ -28,7 +28,7 @@ struct ResidualRouteTable: Sendable {
     /// peers' messages are lost.
     private static let countMax: Int = 100_000
     /// The maximum number of entries for one client, not counting orphaned ones. Beyond this limit, a backlog is
-    /// redirected to the session.
+    /// redirected to the session instead of forwarded to the destination.
     private static let countPerClientMax: Int = 16
 
     private var residualRoutes: [ClaimKey: ResidualRoutes] = [:]
@@ -88,7 +88,7 @@ struct ResidualRouteTable: Sendable {
 
     mutating func onMarker(of node: NodeID, _ key: ClaimKey) { self.residualRoutes[key]?.marked.insert(node) }
 
-    /// - Returns: false if the node has no backlog here, or that has already been requested.
+    /// - Returns: false if the node has no backlog here, or its backlog has already been requested.
     mutating func requestBacklog(of node: NodeID, _ key: ClaimKey) -> Bool {
         self.residualRoutes[key]?.nodes.contains(node) == true
             && self.residualRoutes[key]?.requested.insert(node).inserted == true
@@ -96,7 +96,7 @@ struct ResidualRouteTable: Sendable {
 
     /// The node's backlog from an earlier migration has arrived.
     ///
-    /// - Returns: the routes that were waiting for it.
+    /// - Returns: the key of the routes that were waiting for the backlog.
     mutating func onSettled(_ node: NodeID, migration: UInt64) -> ClaimKey? {
         guard let key = self.keysByMigration[migration] else { return nil }
         return self.residualRoutes[key]?.unsettled.remove(node) == nil ? nil : key

@@ -1,6 +1,7 @@
-/// The members that store sessions. It determines for which absent members the outbox keeps messages.
+/// Lists the members that store sessions. The list determines for which absent members the outbox keeps messages.
 package struct MemberRoster: Hashable, Sendable {
-    /// For the same process, a later case overrides an earlier one.
+    /// Whether a member may have sessions. Of two reports about one process, the state that is declared later in this
+    /// enum wins.
     package enum State: UInt8, Sendable {
         /// The member had no persistent subscriptions when this node last saw it.
         case idle
@@ -63,7 +64,7 @@ package struct MemberRoster: Hashable, Sendable {
         self.all.map { "\($0.state.rawValue) \($0.node.epoch) \($0.node.name)" }.joined(separator: "\n")
     }
 
-    /// Skips malformed lines.
+    /// Parses the stored form that `text` returns, and skips malformed lines.
     package init(text: String) {
         for line in text.split(separator: "\n") {
             let fields: [Substring] = line.split(separator: " ", maxSplits: 2)

@@ -5,7 +5,8 @@ package import NIOCore
 /// The member's earlier messages are in the sessions that other nodes have adopted, and reach it only when those
 /// sessions are merged with its own.
 package struct MergeWait: Hashable, Sendable {
-    /// Merges begin within this time of the link's start, or of each other.
+    /// The wait ends after this long without activity, because a merge begins within this time of the link's start or
+    /// of the previous merge.
     private static let quietTime: TimeAmount = .milliseconds(700)
     /// The longest wait, so that the merge of one deep queue does not delay other subscribers indefinitely.
     private static let timeMax: TimeAmount = .seconds(10)

@@ -8,7 +8,7 @@ package struct OutboxReport: Hashable, Sendable {
     package var isDurable: Bool
     /// The node may still redirect messages, so sessions must keep their ledgers.
     package var hasMessages: Bool
-    /// The members in the node's roster that it is not linked with.
+    /// The members in the node's roster with which the node is not linked.
     package var absent: [MemberRoster.Entry]
 
     package init(isDurable: Bool, hasMessages: Bool, absent: [MemberRoster.Entry]) {

@@ -1,8 +1,9 @@
 import DunlinClusterTypes
 
-/// Decides what remains to be done with a segment of the outbox. No timeout deletes one.
+/// Decides what remains to be done with a segment of the outbox. A segment is never deleted because of a timeout.
 ///
-/// Its messages are sent *directly* to their member, and *redirected* to the sessions that may have left that member.
+/// A segment's messages are sent *directly* to their member, and *redirected* to the sessions that may have left that
+/// member.
 package struct SegmentProgress: Hashable, Sendable {
     package enum Direct: Hashable, Sendable {
         /// Only the outbox has the messages. They are *late* unless their member has been linked since they were
@@ -28,7 +29,7 @@ package struct SegmentProgress: Hashable, Sendable {
     package private(set) var direct: Direct
     /// The messages for share groups must be given to other members.
     package private(set) var reassignsShares: Bool
-    /// The gaps when the messages were last routed; nil if they must be redirected in any case.
+    /// The gaps that existed when the messages were last routed; nil if the messages must be redirected in any case.
     private var missed: Set<Gap>?
     private var isRedirecting: Bool = false
 
@@ -57,7 +58,8 @@ package struct SegmentProgress: Hashable, Sendable {
         if !gaps.isEmpty { self.missed = gaps }
     }
 
-    /// Adds further messages if they need the same treatment.
+    /// Adds the messages of `other` to this segment if they need the same treatment, and returns whether they were
+    /// added.
     package mutating func extend(by other: SegmentProgress) -> Bool {
         var extended: SegmentProgress = self
         if case (.sent, .sent) = (self.direct, other.direct) { extended.direct = other.direct }
@@ -75,7 +77,7 @@ package struct SegmentProgress: Hashable, Sendable {
         if case .sent(let last) = self.direct, last <= position { self.direct = .confirmed }
     }
 
-    /// The link has discarded its copy, or will never send it.
+    /// Queues the segment again, because the link has discarded its copy of the messages or will never send it.
     package mutating func onLinkLost() {
         if self.awaitsMember { self.direct = .queued(isLate: true) }
     }
@@ -115,7 +117,8 @@ package struct SegmentProgress: Hashable, Sendable {
         "\(self.awaitsMember ? "send" : self.reassignsShares ? "reassign" : "redirect") \(self.member.epoch) \(self.member.name)"
     }
 
-    /// Resumes in another process. If the label is malformed, the messages are offered to all persistent sessions.
+    /// Restores the progress that an earlier process has stored. If the label is malformed, the messages are offered to
+    /// all persistent sessions.
     package init(label: String) {
         let fields: [Substring] = label.split(separator: " ", maxSplits: 2, omittingEmptySubsequences: false)
         guard fields.count == 3, let epoch = UInt64(fields[1]) else {

@@ -24,7 +24,7 @@ package struct ReplicaComparison: Hashable, Sendable {
     package var isLast: Bool
 
     /// - Parameter changes: the changes in the frame that carried the comparison.
-    /// - Throws: `malformed` if they are anything but keys of the table.
+    /// - Throws: `malformed` if the changes contain anything but keys of the table.
     init(
         _ comparison: ReplicationMessage.Comparison,
         _ changes: [StorageChange],
@@ -47,7 +47,8 @@ package struct ReplicaComparison: Hashable, Sendable {
         self.isLast = comparison.isLast
     }
 
-    /// How many rows of the replica must be read. At the end of a table, one more shows whether any follow the page.
+    /// How many rows of the replica must be read. At the end of a table, one extra row is read to show whether the
+    /// replica has rows after the page.
     package var count: Int { self.keys.count + (self.isLast ? 1 : 0) }
 
     /// The first difference; nil if there is none.

@@ -19,9 +19,9 @@ package struct ReplicaPage: Hashable, Sendable {
 
 /// The progress of filling or verifying a replica, which passes through the tables one page at a time.
 struct ReplicaCursor: Sendable {
-    /// The usual size of a page. A row count alone is no limit, because records can be long.
+    /// The usual size of a page, in bytes. A limit on rows alone would not bound the size, because records can be long.
     static let pageBytes = 256 << 10
-    /// The largest page, which is in flight in addition to the batches.
+    /// The maximum size of a page, in bytes. One page can be in flight in addition to the batches.
     private static let pageBytesMax = 8 << 20
     /// The number of rows in a table's first page, when their size is not known yet.
     private static let limitFirst = 100

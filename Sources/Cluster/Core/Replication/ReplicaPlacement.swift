@@ -10,13 +10,14 @@ package struct ReplicaPlacement: Sendable {
     package struct Member: Hashable, Sendable {
         package var name: String
         package var epoch: UInt64 = 0
-        /// The boot epoch of the process that last used its data directory; nil if it has started without data.
+        /// The boot epoch of the process that last used the member's data directory; nil if the member has started
+        /// without data.
         package var previousEpoch: UInt64?
         package var zone: String?
         package var isLinked: Bool
         package var hasReplicas: Bool
         package var isDraining: Bool
-        /// Whether it has a data directory.
+        /// Whether the member has a data directory.
         package var hasStorage: Bool
 
         package init(
@@ -39,13 +40,14 @@ package struct ReplicaPlacement: Sendable {
     /// How long a better choice must persist before it is used, unless it adds a zone. Changes are delayed because a
     /// new replica requires a full transfer.
     package static let changeTime = TimeAmount.seconds(30)
-    /// How long a member that has failed as a replica node ranks last, and the longest pause before it is asked again.
+    /// How long a member ranks last after it has failed as a replica node. This is also the longest pause before the
+    /// member is asked again.
     package static let avoidTime = TimeAmount.seconds(30)
-    /// How soon a member is asked again if it has refused before receiving anything.
+    /// How soon a member is asked again if it has refused before receiving any data.
     private static let retryTime: TimeAmount = .seconds(2)
-    /// How many times longer than a wasted transfer the following pause may be.
+    /// The pause after a wasted transfer is at most this multiple of the transfer's duration.
     private static let pausePerTransferTime: Int64 = 10
-    /// How long after a refusal the next one counts as a repetition.
+    /// A member's refusal counts as a repetition if it comes within this time of the end of the previous pause.
     private static let repetitionTime: TimeAmount = .minutes(5)
 
     private struct Refusal: Sendable {
@@ -75,7 +77,8 @@ package struct ReplicaPlacement: Sendable {
 
     /// Sets the list of all other live members, in any order. Call it whenever one of them has changed.
     package mutating func onMembers(_ members: [Member], now: NIODeadline) {
-        // A new process may accept replicas, even if it has restarted before it was missed.
+        // A restarted member may accept replicas again, so its failures are forgotten even if it was never seen to be
+        // absent.
         let epochs = Dictionary(self.members.map { ($0.name, $0.epoch) }) { $1 }
         let unchanged = Set(members.filter { epochs[$0.name] == $0.epoch }.map(\.name))
         self.members = self.ranked(members)
@@ -86,7 +89,7 @@ package struct ReplicaPlacement: Sendable {
 
     /// A member has failed as a replica node. Depending on the reason, it may be chosen again at once.
     ///
-    /// - Parameter hadData: it had stored part of the replica, which must now be transferred again.
+    /// - Parameter hadData: the member had stored part of the replica, which must now be transferred again.
     package mutating func onGivenUp(
         _ name: String,
         _ ending: ReplicaSender.Ending,
@@ -111,7 +114,8 @@ package struct ReplicaPlacement: Sendable {
         self.choose(now)
     }
 
-    /// Call it regularly, because a better choice takes effect only after `changeTime`.
+    /// Reviews the choice of replica nodes. Call this method at regular intervals, because a better choice takes effect
+    /// only after `changeTime`.
     package mutating func onTime(_ now: NIODeadline) {
         self.choose(now)
     }

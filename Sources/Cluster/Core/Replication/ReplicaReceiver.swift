@@ -3,14 +3,14 @@ import NIOCore
 
 /// The replica node's side of one primary's replica: decides which batches to apply, and how to respond.
 ///
-/// It outlives connections. The shell owns the replica itself. It applies the batches in order, and reports each
+/// A receiver outlives connections. The shell owns the replica itself, applies the batches in order, and reports each
 /// result.
 package struct ReplicaReceiver: Sendable {
     package enum Instruction: Equatable, Sendable {
         case nothing
         case response(ReplicationResponse)
         case apply(Batch)
-        /// Compare this with the replica once all earlier batches are applied, and report any difference.
+        /// Compare these keys with the replica once all earlier batches are applied, and report any difference.
         case compare(ReplicaComparison)
         /// Delete everything that is stored for the primary, and then send the response.
         case delete(ReplicationResponse?)
@@ -179,7 +179,8 @@ package struct ReplicaReceiver: Sendable {
         return Batch(position: position, changes: changes, isFirst: isFirst, isLast: message.page?.isLast ?? false)
     }
 
-    /// Stops updating the replica. If the primary can rebuild it here, it stays until the new one is complete.
+    /// Stops updating the replica. If the primary can rebuild the replica on this node, the old one is kept until the
+    /// new one is complete.
     private mutating func refuse(_ refusal: ReplicaRefusal) -> Instruction {
         self.forget()
         return refusal.canBeFilled ? .response(.none(refusal)) : .delete(.none(refusal))

@@ -25,8 +25,8 @@ package struct ReplicaSender: Sendable {
         package var fillFrameBytes: Int = 32 << 10
         /// The most rows in a page of the usual size.
         package var pageCountMax = 1_000
-        /// How long the replica node may be unresponsive. Publishers' nodes wait 5 s for an acknowledgement, so this
-        /// must be less.
+        /// How long the replica node may be unresponsive. The timeout must be below the 5 s for which publishers' nodes
+        /// wait for an acknowledgement.
         package var responseTimeout = TimeAmount.seconds(2)
         /// How long a batch may stay unconfirmed if the replica node responds, but too slowly.
         package var lagMax = TimeAmount.seconds(4)
@@ -39,8 +39,8 @@ package struct ReplicaSender: Sendable {
         package var idleMax = TimeAmount.seconds(1)
         /// The time between two pages that are compared.
         package var comparisonInterval = TimeAmount.seconds(1)
-        /// The time between the last page of one pass and the first of the next. Each page wakes several threads on
-        /// both nodes, and a small database has only a few.
+        /// The time between the last page of one pass and the first page of the next. Each page wakes several threads
+        /// on both nodes, and a small database has so few pages that it would otherwise be compared constantly.
         package var comparisonPause: TimeAmount = .seconds(30)
 
         package init() {}
@@ -66,7 +66,7 @@ package struct ReplicaSender: Sendable {
 
     package enum Instruction: Hashable, Sendable {
         case send(ReplicationMessage)
-        /// Read this from the storage, between two writes.
+        /// Read this page from the storage, between two writes.
         case read(StorageRead)
         case givenUp(Ending)
     }
@@ -75,7 +75,8 @@ package struct ReplicaSender: Sendable {
         var position: ReplicaPosition
         var message: ReplicationMessage
         var since: NIODeadline
-        /// Includes a fixed overhead, because a batch without changes also takes memory.
+        /// The memory that the entry takes. It includes a fixed overhead, because a batch without changes also takes
+        /// memory.
         var bytes: Int { self.message.changes.readableBytes + 64 }
     }
 
@@ -217,7 +218,7 @@ package struct ReplicaSender: Sendable {
     /// The replica node has responded. Its first response on a connection reports its position, and nothing is sent
     /// before that.
     ///
-    /// - Throws: `sequence` if it confirms something that was not sent.
+    /// - Throws: `sequence` if the replica node confirms something that was not sent.
     package mutating func onResponse(
         _ response: ReplicationResponse,
         now: NIODeadline
@@ -248,7 +249,8 @@ package struct ReplicaSender: Sendable {
         var held = ReplicaPosition(generation: self.generation, batch: 0, page: 0)
         if case .replicated(let position) = response, position.generation == self.generation { held = position }
         guard held >= self.confirmed, held <= self.last else { return self.giveUp(.missingBatch) }
-        // A new connection alone is no progress. Clients must not wait longer because it keeps breaking.
+        // A new connection alone does not count as progress, so a connection that keeps breaking cannot make clients
+        // wait longer.
         if held > self.confirmed { self.waitingSince = now }
         self.confirm(held, now)
         if self.unconfirmed.isEmpty { self.waitingSince = nil }
@@ -283,7 +285,7 @@ package struct ReplicaSender: Sendable {
         self.waitingSince = self.waitingSince ?? now
     }
 
-    /// Must be called a few times a second.
+    /// Checks the timeouts, and starts keep-alives and comparisons. Call this method a few times a second.
     package mutating func onTime(_ now: NIODeadline) -> [Instruction] {
         guard !self.hasGivenUp else { return [] }
         let timeout = self.phase == .none ? self.limits.connectMax : self.limits.responseTimeout

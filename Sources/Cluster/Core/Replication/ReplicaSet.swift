@@ -115,8 +115,8 @@ package struct ReplicaSet: Sendable {
 
     /// Sets the list of all other live members.
     package mutating func onMembers(_ members: [ReplicaPlacement.Member], now: NIODeadline) -> [Instruction] {
-        // A replaced machine can leave its connection half-open, so the connection does not show that its replica is
-        // gone.
+        // Dismiss the members that cannot have kept their replicas. The connection may not show the loss, because a
+        // replaced machine can leave its connection half-open.
         let retained = members.filter(self.placement.retainsReplicas).map(\.name)
         self.placement.onMembers(members, now: now)
         var instructions: [Instruction] = []
@@ -158,7 +158,7 @@ package struct ReplicaSet: Sendable {
         self.replicaNodes[index].sender.onDisconnected(now: now)
     }
 
-    /// Must be called a few times a second.
+    /// Checks the timeouts and reviews the choice of replica nodes. Call this method a few times a second.
     package mutating func onTime(_ now: NIODeadline) -> [Instruction] {
         self.placement.onTime(now)
         return self.forEach(now) { $0.onTime(now) }

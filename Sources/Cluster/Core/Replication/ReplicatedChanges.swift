@@ -70,7 +70,8 @@ enum ChangeFlag {
 
 /// Appends changes to a buffer.
 private struct ChangeWriter {
-    /// An array, because appending single bytes to a `ByteBuffer` is much slower.
+    /// The encoded changes. They are collected in an array, because appending single bytes to a `ByteBuffer` is much
+    /// slower.
     var bytes: [UInt8] = []
     private var session: UInt64 = 0
     private var message: UInt64 = 0

@@ -77,7 +77,7 @@ package struct ReplicationMessage: Hashable, Sendable {
 
     /// The replica's generation, or 0 if the primary has chosen another replica node and this replica is to be deleted.
     package var generation: UInt64
-    /// The batch number or, for a page or comparison, that of the preceding batch.
+    /// The number of this batch. For a page or a comparison, it is the number of the preceding batch.
     package var batch: UInt64
     /// Set for a page that fills the replica.
     package var page: Page?
@@ -162,12 +162,12 @@ package enum ReplicaRefusal: UInt8, Hashable, Sendable {
     /// The disk is nearly full or failing.
     case diskShort = 2
     case memoryShort = 3
-    /// The node does not accept replicas now. Unknown reasons from later releases are also mapped to this.
+    /// The node does not accept replicas now. Unknown reasons from later releases are also decoded as this case.
     case unwilling = 4
     /// A comparison with the primary's storage has found a missing or extra row.
     case different = 5
 
-    /// Whether a new replica can be started on that node at once.
+    /// Whether a new replica can be started at once on the node that has refused.
     package var canBeFilled: Bool {
         switch self {
         case .noReplica, .missingBatch, .different: true

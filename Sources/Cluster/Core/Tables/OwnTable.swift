@@ -32,7 +32,7 @@
 ///
 /// A value without I/O or clock. `LinkFeed` reads it for each link.
 package struct OwnTable: Sendable {
-    /// What a peer needs in order to catch up from some change.
+    /// What a peer needs in order to bring its replica of the table up to date.
     package enum CatchUp: Hashable, Sendable {
         case upToDate
         case changes(firstSequence: UInt64, [TableChange])

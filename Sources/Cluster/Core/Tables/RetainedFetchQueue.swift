@@ -13,7 +13,8 @@ package struct RetainedFetchQueue: Sendable {
 
     package init() {}
 
-    /// The buckets that were empty before a transfer that is in progress. They hold nothing worth sending back.
+    /// The buckets that were empty when a running transfer began. They hold only records that have just arrived, which
+    /// need not be sent back.
     package var arrivingBuckets: Set<Int> { Set(self.running.values.filter(\.hasRecords).flatMap(\.emptyBuckets)) }
 
     package mutating func add(_ connection: UInt64) {

@@ -4,11 +4,11 @@
 /// this by comparing digests. A peer's heartbeat carries the XOR of the digests of its 256 buckets. If that differs
 /// from this node's, this node sends its own 256 digests, and the peer returns the buckets that differ.
 ///
-/// The first heartbeat of a connection triggers a request at once if it differs. Later requests wait for
+/// If the digest in the first heartbeat of a connection differs, a request is sent at once. Later requests wait for
 /// `mismatchLimit` mismatches, and that number doubles with each request. `RetainedFetchQueue` asks one peer at a time.
 ///
-/// Every message carries a stamp and the highest wins, so it does no harm to send too much or twice. The two directions
-/// are independent.
+/// Every retained message carries a stamp, and the highest stamp wins, so it does no harm to send a message needlessly
+/// or twice. Each of the two nodes requests messages independently of the other.
 package struct RetainedSync: Hashable, Sendable {
     /// How many consecutive heartbeats must differ before this node sends a request. A message in flight also makes the
     /// digests differ briefly.

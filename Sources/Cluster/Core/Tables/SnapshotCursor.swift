@@ -1,4 +1,5 @@
-/// Splits a snapshot of this node's table into frames for one peer. They are created as the socket accepts them.
+/// Splits a snapshot of this node's table into frames for one peer. Each frame is created only when the socket can
+/// accept it.
 package struct SnapshotCursor: Sendable {
     /// Frames are kept small, because the peer processes each in one step while its clients wait.
     private static let bytesMax = 32 << 10

@@ -36,7 +36,8 @@ package struct TableBarrier<Waiter> {
         return released
     }
 
-    /// `release` and `nextDeadline` rely on the order. If it holds, no deadline is due after `release`.
+    /// Checks that the waiters are sorted, which `release` and `nextDeadline` rely on. If they are, no deadline is due
+    /// after `release`.
     package var violatedInvariant: String? {
         guard self.entries.count > 1 else { return nil }
         let isSorted: Bool = zip(self.entries, self.entries.dropFirst()).allSatisfy {

@@ -1,9 +1,10 @@
-/// The digest of a table of subscriptions: the XOR of one 64-bit hash for each entry. So each change updates it, and
-/// the order of entries does not matter.
+/// The digest of a table of subscriptions: the XOR of one 64-bit hash for each entry. A change can thus update the
+/// digest incrementally, and the order of entries does not matter.
 ///
 /// The hash is FNV-1a over the bytes of the filter, the byte of the interest, and for a share group the four bytes of
-/// `members`, followed by the finaliser of MurmurHash3. It has no seed, as all nodes must come to the same number. It
-/// guards against accidents, not malice: only members of the cluster write tables.
+/// `members`, followed by the finalizer of MurmurHash3. The hash has no seed, because all nodes must compute the same
+/// digest. It detects accidental differences but not attacks, which is enough because only members of the cluster write
+/// tables.
 package enum TableDigest {
     package static func hash(filter: [UInt8], interest: UInt8, members: UInt32 = 0) -> UInt64 {
         var hash: UInt64 = 0xCBF2_9CE4_8422_2325
@@ -27,7 +28,7 @@ package enum TableDigest {
 
 /// The entries of one node's table and their digest.
 struct TableEntries: Equatable, Sendable {
-    /// Interest and members packed into one number, as tables are large.
+    /// An entry's `interest` and `members`, packed into one number to save memory in large tables.
     private struct Value: Equatable {
         private var packed: UInt32
 

@@ -1,4 +1,5 @@
-/// The state of a table of subscriptions, or of a replica. Two states with the same number of changes must be equal.
+/// A summary of a subscription table or of its replica. Two states of one table that have the same `sequence` must be
+/// equal.
 package struct TableState: Hashable, Sendable {
     /// The number of changes since the table's node started.
     package var sequence: UInt64

@@ -13,7 +13,7 @@
 /// which claims may use it.
 package struct BypassCore: Sendable {
     private struct Peer: Sendable {
-        /// The numbers of the latest queries.
+        /// The numbers of the latest query that was sent to the peer, and of the latest that was received from it.
         var sentQuery: UInt64?
         var receivedQuery: UInt64?
         /// The peer has confirmed that this node knows of all its sessions.
@@ -76,8 +76,8 @@ package struct BypassCore: Sendable {
         return self.respond(to: peer)
     }
 
-    /// Drops the peer's state and the bypasses that involve it. Its link is closed too, so it sends a new query if it
-    /// returns.
+    /// Drops the peer's state and the bypasses that involve the peer. Its link is closed too, so the peer sends a new
+    /// query if it returns.
     mutating func onPeerAbsent(_ peer: String) {
         let pendingLists: Int = self.peers.removeValue(forKey: peer)?.pendingLists ?? 0
         if pendingLists > 0 { self.peers[peer] = Peer(pendingLists: pendingLists) }
@@ -149,7 +149,8 @@ package struct BypassCore: Sendable {
         }
     }
 
-    /// The peer has responded to a claim. A request that its witness could not grant must not block later ones.
+    /// Ends the bypass of a peer that has responded to a claim. A bypass that the witness has not granted is dropped
+    /// too, so that it cannot block later requests.
     mutating func onHeard(_ peer: String) {
         if self.hasSuspects { self.failedChecks[peer] = nil }
         if !self.isIdle { self.bypasses[peer] = nil }

@@ -9,9 +9,9 @@ package struct BypassMessage: Hashable, Sendable {
         case incomplete = 2
         /// To a witness: the sender wants to bypass `node`.
         case request = 3
-        /// From the witness to the unresponsive node: `node` bypasses it.
+        /// The witness tells the unresponsive node that `node` is bypassing it.
         case notice = 4
-        /// From the witness, with the number of the request: the notice to `node` is queued.
+        /// The witness confirms that it has queued the notice to `node`. The number is that of the request.
         case grant = 5
     }
 

@@ -13,7 +13,8 @@ extension MigrationCore {
         self.bypass.hasSuspects || self.claims.values.contains { $0.mayRequestBypass }
     }
 
-    /// Announces a bypass even for claims that cannot use it, because those stop waiting after `responseTimeout`.
+    /// Checks for unresponsive peers and requests bypasses. A bypass is announced even for claims that cannot use it,
+    /// because such claims stop waiting after `responseTimeout`.
     package mutating func onResponseCheck() -> [Action] {
         var unresponsive: Set<String> = []
         for claim in self.claims.values where claim.awaited.count == 1 && claim.mayRequestBypass {

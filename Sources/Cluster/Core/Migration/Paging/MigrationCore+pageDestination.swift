@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// The destination's side of a paged transfer: choosing a claim's source, and giving it up.
+/// The destination's side of a paged transfer: choosing the source of a claim's pages, and cancelling the transfer.
 ///
 /// A claim either pages from one node or receives sessions inline, depending on which has the newest session. The other
 /// nodes keep and announce their sessions, which are merged afterwards.
@@ -24,7 +24,7 @@ extension MigrationCore {
         guard isAwaited || isMissed || earlier?.awaitsState == true, self.claims[number]?.paging.admits(peer) == true,
             head.readableBytes <= PageMessage.joinedBytesMax
         else {
-            // The peer announces its session when it takes it back.
+            // The peer will take its session back, and then announce it.
             self.late.onResponse(to: number, from: peer)
             return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
         }
@@ -163,7 +163,8 @@ extension MigrationCore {
         return [.paging(.drop(number, source: peer, failure))]
     }
 
-    /// The peer's disk and replica still have the whole queue, so the claim continues with the promoted replica.
+    /// Drops the pages of a peer that has failed or left. The peer's disk and replica still have the whole queue, so
+    /// the claim continues with the promoted replica.
     mutating func onPageSourceAbsent(_ number: UInt64, _ peer: String, hasReplicas: Bool, now: NIODeadline) -> [Action]
     {
         let hasBegun: Bool = self.claims[number]?.paging.partialHeads.removeValue(forKey: peer) != nil

@@ -52,8 +52,9 @@ extension MigrationCore {
         return Self.sendParts(of: page, key) { .page(through: through, isLast: $1, isCaughtUp: isCaughtUp, $0) }
     }
 
-    /// The client has connected here. It is served at once, since a client that tries each node in turn would otherwise
-    /// never catch up with its queue. A merge continues, because it would only start again in the other direction.
+    /// Cancels paging because the client has connected to this node. The client is served at once, since a client that
+    /// tries each node in turn would otherwise never catch up with its queue. Paging for a merge is not cancelled,
+    /// because the merge would only start again in the other direction.
     package mutating func onLocalClaim(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         self.outgoing[key]?.claim.isMerge == false ? self.preempt(key, now: now) : []
     }
@@ -67,7 +68,8 @@ extension MigrationCore {
 
     mutating func onPull(_ key: ClaimKey, bytes: Int, safeThrough: UInt64, now: NIODeadline) -> [Action] {
         guard let paging = self.outgoing[key]?.paging else { return [Self.takenBack(key)] }
-        // The session state omits every page that was read, so none may be pending at the end.
+        // The session state omits every page that was read, so no read may be pending when the last pull, of 0 bytes,
+        // arrives.
         let pendingMax: Int = bytes == 0 ? 0 : PagePuller.pullsPerSourceMax - 1
         guard paging.pendingReads <= pendingMax else { return [Self.takenBack(key)] + self.cancel(key, now: now) }
         self.outgoing[key]?.deadline = now + self.settings.sourceTimeout

@@ -29,7 +29,7 @@ extension MigrationCore {
                 now: now
             )
         case .page(let through, let isLast, let isCaughtUp, let part):
-            // The page may have crossed the cancellation.
+            // The source may have sent the page before it received this node's cancellation.
             guard self.claims[number]?.paging.source == peer else { return [] }
             self.onHeard(peer)
             guard self.puller.onPart(number, part, now: now) else {
@@ -47,8 +47,9 @@ extension MigrationCore {
 
     // MARK: Waiting claims
 
-    /// Renews a claim that has just arrived, if it must wait for pages or for the replica of a failed destination. Its
-    /// node may not know that the session is here, and would stop waiting too early.
+    /// Reports progress for a claim that has just arrived, if the claim must wait for pages or for the replica of a
+    /// failed destination. The claiming node may not know that the session is here, and would otherwise stop waiting
+    /// too early.
     mutating func reportProgressIfDelayed(_ clientID: String, now: NIODeadline) -> [Action] {
         let own: PagedClaim? = self.ownClaim(of: clientID)?.paging
         let isLeaving =
@@ -57,7 +58,7 @@ extension MigrationCore {
         return self.reportProgress(of: clientID, now: now)
     }
 
-    /// Renews the other nodes' claims that wait here for a client's session.
+    /// Sends `progress` to the nodes whose claims wait here for a client's session, which renews their deadlines.
     ///
     /// - Parameter epoch: if not nil, only later claims are renewed, so that a forwarded report cannot circulate.
     mutating func reportProgress(of clientID: String, after epoch: UInt64? = nil, now: NIODeadline) -> [Action] {
@@ -131,7 +132,7 @@ extension MigrationCore {
 extension MigrationMessage.Claim {
     /// Whether the client has given up on the connection for which its queue is being paged, and wants that queue here.
     ///
-    /// Such a claim is refused at once, so that the client soon tries the source, which serves it without a transfer.
-    /// If it waited at each node, the queue would follow it from one to the next.
+    /// Such a claim is refused at once, so that the client soon tries the source, which serves the client without a
+    /// transfer. If the client waited at each node, the queue would follow it from one node to the next.
     func isRetry(of paged: MigrationMessage.Claim) -> Bool { !paged.isTransfer && !self.isTransfer && !self.discards }
 }

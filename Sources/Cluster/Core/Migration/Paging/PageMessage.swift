@@ -17,7 +17,7 @@ package enum PageMessage: Hashable, Sendable {
     /// The sender still wants the session, even if it has not pulled a page recently.
     case keepAlive
 
-    /// Shares its values with the kinds of `MigrationMessage`.
+    /// The first byte of a page message. These values must not collide with those of `MigrationMessage.Kind`.
     enum Kind: UInt8 {
         case head = 32
         case pull = 33

@@ -70,15 +70,15 @@ struct PagePuller: Sendable {
         let hasClient: Bool
         var phaseStart: NIODeadline
         var phase: Phase = .opening
-        /// Oldest first.
+        /// The outstanding pulls, oldest first.
         var pulls: [Pull] = []
         var parts: ByteBuffer = ByteBuffer()
         var storedBytes: Int = 0
         var safeThrough: UInt64 = 0
         var extraRounds: Int = 0
 
-        /// The lowest rank pulls first. Large queues move one after another, because each occupies disk space twice
-        /// until it is complete.
+        /// The transfer with the lowest rank pulls first. Large queues move one after another, because each occupies
+        /// disk space twice until it is complete.
         var rank: Int { (self.storedBytes >= PagePuller.largeQueueBytes ? 2 : 0) + (self.hasClient ? 0 : 1) }
 
         mutating func enter(_ phase: Phase, now: NIODeadline) {
@@ -101,7 +101,8 @@ struct PagePuller: Sendable {
     private static let catchUpTimeMax: TimeAmount = .seconds(1)
     private static let extraRoundsMax: Int = 3
     private static let windowLifetime: TimeAmount = .seconds(10)
-    /// This timeout is generous, because a write may be waiting for a promoted replica to free disk space.
+    /// How long storing a page may take. The timeout is generous, because a write may be waiting for a promoted replica
+    /// to free disk space.
     private static let storageTimeout: TimeAmount = .seconds(60)
 
     private let settings: PagingSettings
@@ -198,7 +199,8 @@ struct PagePuller: Sendable {
         return actions
     }
 
-    /// The sources whose transfers make no progress. Their waiting transfers would only time out in turn.
+    /// The sources whose transfers make no progress. The result names sources instead of transfers, because the waiting
+    /// transfers from such a source would only time out one after another.
     func stalledSources(timeout: TimeAmount, now: NIODeadline) -> [String: PageAction.Failure] {
         var stalled: [String: PageAction.Failure] = [:]
         for transfer in self.transfers.values {

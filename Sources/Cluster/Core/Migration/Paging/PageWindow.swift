@@ -25,7 +25,8 @@ struct PageWindow: Sendable {
         self.pageBytes = settings.firstPageBytes
     }
 
-    /// The new size derives from the requested one, so pages that were in flight together change it only once.
+    /// Adapts the page size after a page is stored. The new size derives from the requested size, so pages that were in
+    /// flight together change the size only once.
     mutating func onStored(bytes: Int, requested: Int, after time: TimeAmount) {
         // An empty page needs no write, and would make every other page look slow.
         let isFull: Bool = bytes >= requested / 2

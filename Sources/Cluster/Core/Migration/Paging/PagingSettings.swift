@@ -2,7 +2,8 @@
 package struct PagingSettings: Hashable, Sendable {
     /// A queue below this size always moves *inline*, as part of the session state.
     package var queueBytesMin: Int = 4 << 10
-    /// Larger queues move inline while the total in transit to one peer stays below this.
+    /// A queue of at least `queueBytesMin` moves inline only while the inline queues in transit to its peer total less
+    /// than this many bytes.
     package var inlineBytesMax: Int = 256 << 10
     /// A promoted replica deletes the pages that its host has stored, unless the free disk space is at least this
     /// multiple of the queue's size.
