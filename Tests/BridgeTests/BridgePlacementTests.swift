@@ -132,8 +132,8 @@ struct BridgePlacementTests {
         #expect(node.placement.reachesRemote)
         node.expect(.takeOver(from: "a"), after: 4, ["a": .failing(30)])
 
-        // The takeover has not helped, so the next one requires a failure that lasts twice as long, until some node
-        // connects.
+        // The takeover has not helped. Until some node connects, the bridge must fail for twice as long before the next
+        // takeover.
         node.expect(nil, after: 20, ["a": .failing(59)])
         node.poll(["a": .active])
         node.expect(.probe, after: 0, ["a": .failing(30)])

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The mailbox of a client", .timeLimit(.minutes(1)))
 struct MailboxTests {
-    @Test("the cost of waking the event loop does not grow with the number of wake-ups")
+    @Test("a client's mailbox wakes its event loop 200,000 times without overflowing the stack")
     func wakes() {
         let loop = EmbeddedEventLoop()
         let mailbox = Mailbox(OfflineQueue(), on: loop)

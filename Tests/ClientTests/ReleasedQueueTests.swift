@@ -7,7 +7,8 @@ import Protocol
 import TestSupport
 import Testing
 
-/// `Released` holds a disk queue written by each release. `DUNLIN_RECORD_RELEASE=1` adds the one of this build.
+/// The folder `Released` holds a disk queue written by each release. `DUNLIN_RECORD_RELEASE=1` adds a queue written by
+/// this build.
 @Suite("Disk queues of released versions", .timeLimit(.minutes(5)))
 struct ReleasedQueueTests {
     static let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Released").path

@@ -93,7 +93,8 @@ struct TestNode: Sendable {
 
     /// Stops at once without leaving the cluster, like a killed process.
     func kill() async {
-        // Gossip stops first. Otherwise it could refute the death that the closed port proves.
+        // Stop gossip first. Peers take the closed link port as proof of death, and running gossip could refute that
+        // death.
         await self.gossip.shutdown()
         self.proxy.stop()
         await self.broker.stop()
@@ -209,7 +210,7 @@ struct ClusterServiceTests {
         for node in [a, b, c] { await node.stop() }
     }
 
-    @Test("after the first sync a joining node has all retained messages and sends to all subscribers")
+    @Test("after its first sync, a joining node has all retained messages and delivers to subscribers on other nodes")
     func firstSync() async throws {
         let a = try await TestNode.start("a")
         let publisher = try await a.connect("p")

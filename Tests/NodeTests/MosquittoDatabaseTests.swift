@@ -85,7 +85,8 @@ struct MosquittoDatabaseTests {
         return chunks
     }
 
-    /// The file with each chunk of one type edited, and its length corrected.
+    /// Returns `file` with `edit` applied to the body of each chunk of the given type, and those chunks' lengths
+    /// updated.
     private func editing(_ file: [UInt8], type: UInt32, _ edit: (inout [UInt8]) -> Void) throws -> [UInt8] {
         var buffer = ByteBuffer(bytes: file.prefix(Self.headerBytes))
         for chunk in try self.chunks(of: file) {

@@ -170,7 +170,7 @@ struct DirectoryImporterTests {
     }
 
     @Test(
-        "a role that already exists with different rules blocks only the import of new users",
+        "if a role already exists with different rules, user import skips existing users and refuses new ones",
         arguments: [false, true]
     )
     func differingRole(isDryRun: Bool) throws {

@@ -5,7 +5,7 @@ import Testing
 
 struct AlignedTimerTests {
     @Test(
-        "the timer fires at aligned times and never twice in quick succession",
+        "an aligned timer fires at multiples of its interval, and never twice in quick succession",
         arguments: [(30, 230), (31, 230), (129, 230), (130, 430), (231, 430), (1_425, 1_630)]
     )
     func runsAtMultiplesAndNeverTwiceInARow(now: Int64, expected: Int64) {

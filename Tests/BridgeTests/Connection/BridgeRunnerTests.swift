@@ -68,7 +68,7 @@ struct BridgeRunnerTests {
     }
 
     @Test(
-        "messages are queued while the password file is missing and sent once it appears",
+        "a bridge queues messages while its password file is missing, and sends them once the file appears",
         arguments: [BridgeConfiguration.Version.v5, .v311]
     )
     func messagesQueueUntilThePasswordFileAppears(version: BridgeConfiguration.Version) async throws {
@@ -108,7 +108,10 @@ struct BridgeRunnerTests {
         }
     }
 
-    @Test("a second runner displaces the first, but a probe does not", .timeLimit(.minutes(5)))
+    @Test(
+        "a second runner of a bridge disconnects the first, but a probe of the remote broker does not",
+        .timeLimit(.minutes(5))
+    )
     func aSecondRunnerDisplacesTheFirstButAProbeDoesNot() async throws {
         try await Site.run { site in
             let first = try await site.start()
@@ -124,7 +127,7 @@ struct BridgeRunnerTests {
     }
 
     @Test(
-        "an invalid password, CA or certificate file is reported with the key of its setting",
+        "a bridge reports an invalid password, CA or certificate file with the key of its setting",
         arguments: ["password-file", "tls-ca", "tls-cert"],
         ["", "two\nlines\n"]
     )

@@ -44,7 +44,7 @@ struct LocalSessionTests {
 
     private let table = Table()
 
-    @Test("reconnecting with unchanged rules stores nothing and resends nothing")
+    @Test("a bridge that reconnects with unchanged rules stores nothing and resends no retained messages")
     func aReconnectionStoresNothing() throws {
         try self.table.connect(lost: true)
         self.table.requests = 0
@@ -52,7 +52,7 @@ struct LocalSessionTests {
         #expect(self.table.requests == 0)
     }
 
-    @Test("after a lost session, retained messages are resent for existing rules but not again for new ones")
+    @Test("a bridge that loses its remote session resends retained messages for old rules, but not twice for new ones")
     func retainedMessagesAreSentOnceForANewRuleAndALostSession() throws {
         _ = try self.table.open()
         #expect(self.table.held["a/#"]?.retainHandling == .sendIfNew)
@@ -61,7 +61,7 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: true) == ["a/#"])
     }
 
-    @Test("changing a rule's destination resends its retained messages once")
+    @Test("changing a bridge rule's destination resends the rule's retained messages once")
     func aNewDestinationResendsRetainedMessagesOnce() throws {
         try self.table.connect(lost: true)
         self.table.configuration.outgoing = [BridgeRule("a/#", as: "site/#")]
@@ -69,7 +69,7 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: false) == [])
     }
 
-    @Test("a rule that does not queue messages resends its retained messages after a restart", arguments: 0..<3)
+    @Test("a bridge rule that does not queue messages resends its retained messages after a restart", arguments: 0..<3)
     func rulesThatDoNotQueueResendAfterARestart(kind: Int) throws {
         let original = self.table.configuration
         if kind == 0 { self.table.configuration.outgoing[0].qos = .atMostOnce }
@@ -83,7 +83,7 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: false) == [])
     }
 
-    @Test("a removed incoming filter is remembered until the remote broker confirms the unsubscription")
+    @Test("a bridge remembers a removed incoming filter until the remote broker confirms the unsubscription")
     func aRemovedRemoteFilterIsRememberedUntilTheRemoteConfirms() throws {
         self.table.configuration.incoming = ["x/#", "y"]
         try self.table.connect(lost: true)
@@ -97,7 +97,7 @@ struct LocalSessionTests {
         #expect(Array(self.table.held.keys) == ["$bridge/in/y"])
     }
 
-    @Test("with a QoS 2 rule, nothing is sent until the pairing is stored")
+    @Test("a bridge with a QoS 2 rule sends nothing until it has stored that its two sessions are paired")
     func qos2WaitsUntilThePairingIsStored() throws {
         #expect(try self.table.open().maySend)
         self.table.configuration.outgoing[0].qos = .exactlyOnce
@@ -111,7 +111,7 @@ struct LocalSessionTests {
         #expect(try self.table.open().isPaired)
     }
 
-    @Test("the error for a refused local subscription names the filter")
+    @Test("if the local broker refuses a bridge's subscription, the error names the filter")
     func aRefusalNamesTheFilter() throws {
         var session = LocalSession(try BridgePlan(self.table.configuration), subscriptions: [])
         let problem = session.onPacket(.subAck(SubAck(packetID: 1, reasons: [.quotaExceeded])))

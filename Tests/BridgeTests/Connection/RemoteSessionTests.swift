@@ -17,7 +17,7 @@ struct RemoteSessionTests {
         #expect(action == expected)
     }
 
-    @Test("a lost remote session is still remembered after a later connection resumes its replacement")
+    @Test("a bridge remembers that its remote session was lost, even after it has resumed the new session")
     mutating func aLostSessionIsRememberedAcrossConnections() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()
@@ -30,7 +30,7 @@ struct RemoteSessionTests {
         #expect(doubts == [.lostSession, .none])
     }
 
-    @Test("a missing CONNACK causes the subscriptions to be renewed")
+    @Test("a bridge renews its remote subscriptions after a connection attempt that got no CONNACK")
     mutating func aLostConnAckRenewsTheSubscriptions() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()
@@ -39,7 +39,7 @@ struct RemoteSessionTests {
         #expect(self.session.needsSubscriptions)
     }
 
-    @Test("with MQTT 3.1, receipts are kept unless the session was discarded")
+    @Test("with MQTT 3.1, a bridge keeps its QoS 2 receipts unless it has discarded the remote session itself")
     mutating func mqtt31KeepsItsReceiptsUnlessTheSessionWasDiscarded() {
         self.accept(.v31, present: false, .resume)
         self.accept(.v31, clean: true, present: false, .reconnect)

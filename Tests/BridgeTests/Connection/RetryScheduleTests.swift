@@ -52,7 +52,7 @@ struct RetryScheduleTests {
     private let partition = PeerActivity(hasPeers: true, isPeerUnreachable: true)
     private let takeover = Disconnect(reason: .sessionTakenOver)
 
-    @Test("addresses are tried in order, and the pause between rounds doubles up to a minute")
+    @Test("a bridge tries its addresses in order, and doubles the pause between rounds up to a minute")
     func addressesAreTriedInOrderAndPausesDouble() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for seconds: Int64 in [1, 2, 4, 8, 16, 32, 60, 60] {
@@ -64,7 +64,7 @@ struct RetryScheduleTests {
         #expect(driver.end(seconds: 10).isPause(upTo: 1))
     }
 
-    @Test("each round falls back from MQTT 5 to MQTT 3.1.1 with and then without the bridge flag")
+    @Test("in each round, a bridge falls back from MQTT 5 to MQTT 3.1.1, first with and then without the bridge flag")
     func eachRoundFallsBackFromMQTT5() throws {
         let driver = try Driver()
         for seconds: Int64 in [1, 2] {
@@ -77,14 +77,14 @@ struct RetryScheduleTests {
         }
     }
 
-    @Test("there is no version fallback if the version is fixed or the attempt timed out")
+    @Test("a bridge does not fall back to an older MQTT version if the version is fixed or the attempt timed out")
     func aFixedVersionAndATimeoutCauseNoFallback() throws {
         let fixed = try Driver { $0.version = .v5 }
         #expect(fixed.fail(.closed).isPause(upTo: 1))
         #expect(try Driver().fail(.timedOut).isPause(upTo: 1))
     }
 
-    @Test("a version that has worked is abandoned only after many failed rounds")
+    @Test("a bridge falls back from an MQTT version that has worked only after many failed rounds")
     func aVersionThatHasWorkedIsGivenUpOnlyAfterManyRounds() throws {
         let driver = try Driver()
         driver.end()
@@ -96,7 +96,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.dialect.version == .v311)
     }
 
-    @Test("the will loses its retain flag and its QoS if the remote broker does not support them")
+    @Test("a bridge's will loses its retain flag and its QoS if the remote broker does not support them")
     func theWillIsWeakenedOnRequest() throws {
         let driver = try Driver { $0.stateTopic = "state" }
         #expect(driver.refuse(.retainNotSupported) == .fallBack)
@@ -105,7 +105,7 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
-    @Test("a refused health will is omitted for one connection")
+    @Test("if the remote broker refuses a bridge's will on the health topic, the bridge connects once without it")
     func aRefusedHealthWillIsOmittedForOneConnection() throws {
         let driver = try Driver { $0.healthTopic = "health" }
         #expect(driver.attempt.hasHealthWill)
@@ -114,7 +114,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.hasHealthWill)
     }
 
-    @Test("at most five redirections are followed, and they keep the original certificate name")
+    @Test("a bridge follows at most five redirections, and still expects the original name in the certificate")
     func redirectionsAreLimitedAndKeepTheCertificateName() throws {
         let driver = try Driver(["mqtts://a"])
         for index in 1...5 {
@@ -131,7 +131,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.server.host == "a")
     }
 
-    @Test("the network counts as failing only while no address responds")
+    @Test("a bridge considers its network to be failing only while none of its addresses responds")
     func theNetworkFailsOnlyIfNoAddressResponds() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for time: UInt64 in 5...8 { driver.fail(at: time) }
@@ -141,7 +141,7 @@ struct RetryScheduleTests {
         #expect(driver.schedule.networkFailingSince == nil)
     }
 
-    @Test("a takeover causes a long pause, except for the first one in an intact cluster")
+    @Test("a takeover of a bridge's remote session causes a long pause, except for the first in an intact cluster")
     func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
         #expect(try Driver().end(self.takeover).isLong)
         #expect(try Driver().end(self.takeover, peers: self.partition).isLong)
@@ -150,7 +150,7 @@ struct RetryScheduleTests {
         #expect(driver.end(self.takeover, peers: PeerActivity(hasPeers: true)).isLong)
     }
 
-    @Test("repeated short connections cause a long pause only during a network partition")
+    @Test("repeated short connections make a bridge take a long pause only during a network partition")
     func shortConnectionsCauseALongPauseOnlyDuringAPartition() throws {
         let single = try Driver()
         for _ in 1...20 { #expect(single.end(progress: true).isPause(upTo: 1)) }
@@ -158,14 +158,14 @@ struct RetryScheduleTests {
         for count in 1...3 { #expect(driver.end(peers: self.partition).isLong == (count == 3)) }
     }
 
-    @Test("during a network partition, the search for a suspect message gets only nine fast retries")
+    @Test("in a network partition, a bridge retries quickly only nine times to find a message that causes disconnects")
     func theSearchForAMessageIsFastButLimited() throws {
         let driver = try Driver()
         for _ in 1...9 { #expect(driver.end(suspect: true, peers: self.partition).isPause(upTo: 1)) }
         #expect(driver.end(suspect: true, peers: self.partition).isLong)
     }
 
-    @Test("an address whose connections keep ending without progress is skipped")
+    @Test("a bridge skips an address whose connections keep ending without progress")
     func anAddressThatNeverServesIsSkipped() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for seconds: Int64 in [1, 2, 4] {
@@ -175,7 +175,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.server.host == "b")
     }
 
-    @Test("the displayed address omits a token in the URL's query")
+    @Test("a bridge's displayed address omits a token in the URL's query")
     func theDisplayedAddressHasNoToken() throws {
         #expect(try Driver(["wss://a/mqtt?token=secret"]).attempt.displayAddress == "wss://a:443/mqtt")
     }

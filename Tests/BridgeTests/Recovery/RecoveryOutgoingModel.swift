@@ -110,7 +110,8 @@ struct RecoveryOutgoingModel {
         while let packet = bytes.readInteger(as: UInt32.self) { requests.append((UInt16(packet & 0xFFFF), nil)) }
         var sent = 0
         var step = 0
-        // A sweep without any response means that the remote refuses sweeps, which is tested separately.
+        // Keep running until the PUBREL sweep has had a response. A sweep without one would mean that the remote broker
+        // refuses sweeps, which is tested separately.
         while step < steps || sweep?.hasResponse == false {
             step += 1
             if let change, step == changeStep {

@@ -64,7 +64,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "switching between QoS 1 and 2 during a connection neither duplicates nor reorders messages",
+        "a bridge that switches between QoS 1 and 2 during a connection neither duplicates nor reorders messages",
         arguments: Model.Remote.allCases,
         [false, true]
     )

@@ -60,7 +60,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect() == [])
     }
 
-    @Test("after a failover, a bridge first releases the packet identifiers that it is not using, and later all")
+    @Test("after a failover, a bridge first releases the packet identifiers that it is not using, then all of them")
     func takeover() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true, isTakeover: true, isPeerUnreachable: true)
@@ -72,7 +72,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "a bridge releases stale packet identifiers after a partition only if its connection did not outlast it",
+        "a bridge releases stale packet identifiers after a partition, unless its connection long outlasted it",
         arguments: [false, true]
     )
     func proof(outlasts: Bool) {
@@ -96,7 +96,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers) == [])
     }
 
-    @Test("after three unanswered attempts to release stale packet identifiers, a bridge connects once without trying")
+    @Test("after three unanswered attempts to release stale packet identifiers, a bridge skips the release once")
     func refused() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)

@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test(
-        "messages that circulate in a loop are discarded, and the loop is reported once",
+        "a bridge discards messages that circulate in a loop, and reports the loop once",
         arguments: [1, 3, 200],
         [true, false]
     )
@@ -65,7 +65,7 @@ import Testing
         #expect(rig.notices.count { if case .loop = $0 { true } else { false } } == 1)
     }
 
-    @Test("a message that merely repeats is tested for a loop once and never discarded")
+    @Test("a bridge tests a message that is published repeatedly for a loop only once, and never discards it")
     func aRepeatedMessageIsTestedOnceAndNeverDiscarded() throws {
         let rig = try SpliceRig()
         for _ in 0..<1_000 { rig.fromLocal(self.message("out/a", 0, .atMostOnce)) }

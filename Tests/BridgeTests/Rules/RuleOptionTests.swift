@@ -4,7 +4,7 @@ import Protocol
 import Testing
 
 @Suite struct RuleOptionTests: SpliceSuite {
-    @Test("a rule's exceptions apply in both directions, and a later rule can match an excepted topic")
+    @Test("a bridge rule's exceptions apply in both directions, and a later rule can match an excepted topic")
     func exceptionsApplyInBothDirectionsAndYieldToLaterRules() throws {
         let rig = try SpliceRig { settings, _ in
             settings.outgoing = [
@@ -18,7 +18,10 @@ import Testing
         #expect(self.publishes(rig.toLocal()).map(\.topic) == ["b/x/1"])
     }
 
-    @Test("an exception that is invalid or outside its rule's filter is refused", arguments: ["a#", "", "debug/#"])
+    @Test(
+        "a bridge rule's exception is refused if it is invalid or outside the rule's filter",
+        arguments: ["a#", "", "debug/#"]
+    )
     func anExceptionMustBeAFilterWithinTheRule(filter: String) {
         let bridge = BridgeConfiguration(
             name: "a",

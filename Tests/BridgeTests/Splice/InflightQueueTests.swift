@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct InflightQueueTests {
     /// Identifiers wrap around, skip and repeat, and entries finish in any order.
-    @Test("after random changes, a lookup by packet identifier agrees with a linear search")
+    @Test("after random changes, the in-flight queue finds the same entry by packet identifier as a linear search")
     func lookupsMatchALinearSearch() {
         let packetIDs: [UInt16] = [65_533, 65_534, 65_535, 1, 2, 3, 4, 20_000]
         for seed: UInt64 in 0..<20 {

@@ -53,7 +53,8 @@ final class QueueModel: SpliceSuite {
             if let index = self.queue.firstIndex(of: ack.packetID) { self.queue.remove(at: index) }
             self.sent -= 1
         }
-        // The local broker also limits how far it sends beyond the oldest unfinished message, counting finished ones.
+        // Besides its window, the local broker limits the distance from the oldest unfinished message to the next one
+        // that it sends. Finished messages in between count towards that distance.
         while self.rig.ending == nil, self.sent < min(self.queue.count, self.rig.splice.localWindow),
             Int(self.queue[self.sent] - self.queue[0]) < max(1_024, 2 * self.rig.splice.localWindow)
         {

@@ -5,7 +5,10 @@ import Testing
 
 /// Faults of the link or of the remote broker must not be blamed on messages.
 @Suite struct SpliceBlameTests: SpliceSuite {
-    @Test("a message that connection resets keep interrupting is not rejected", arguments: [1, 30, 50])
+    @Test(
+        "a bridge does not give up on a message just because connection resets keep interrupting it",
+        arguments: [1, 30, 50]
+    )
     func keepsAMessageThatResetsKeepInterrupting(lifetime: Int) throws {
         let rig = try SpliceRig(.v311)
         var transmissions = 0
@@ -22,7 +25,10 @@ import Testing
         #expect(transmissions >= 15)
     }
 
-    @Test("a suspect message is rejected only if the last close follows it promptly", arguments: [1, 30] as [Int64])
+    @Test(
+        "a bridge gives up on a suspect message only if the connection closes promptly after its last attempt",
+        arguments: [1, 30] as [Int64]
+    )
     func rejectsOnlyIfTheLastCloseIsPrompt(lastDelay: Int64) throws {
         let rig = try SpliceRig(.v311)
         for attempt in 1...6 {
@@ -44,7 +50,7 @@ import Testing
         #expect(rig.rejected == (lastDelay == 1 ? 1 : 0))
     }
 
-    @Test("a large incoming packet does not postpone the timeout of a message that was skipped")
+    @Test("a large incoming packet does not postpone a bridge's timeout for a message that the remote broker ignored")
     func largeIncomingPacketsDoNotHideADiscardedMessage() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
@@ -55,7 +61,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("at most 16,384 messages are sent while the first of them is unacknowledged")
+    @Test("a bridge sends at most 16,384 messages while the first of them is unacknowledged")
     func limitsTheMessagesThatOvertakeAnUnacknowledgedOne() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...16_384 {

@@ -15,7 +15,7 @@ struct SpliceCoalescingTests: SpliceSuite {
         return rig
     }
 
-    @Test("coalescing delays a steady stream by at most five milliseconds")
+    @Test("a bridge delays a steady stream by at most five milliseconds to coalesce its writes")
     func aSteadyStreamWaitsFiveMillisecondsAtMost() throws {
         let rig = try self.rig()
         rig.advance(.milliseconds(4))
@@ -24,7 +24,7 @@ struct SpliceCoalescingTests: SpliceSuite {
         #expect(rig.splice.readsLocal)
     }
 
-    @Test("the last outstanding acknowledgement ends the coalescing delay")
+    @Test("a bridge stops delaying messages for coalescing once all messages in flight are acknowledged")
     func theLastAcknowledgementEndsTheWait() throws {
         let rig = try self.rig()
         rig.fromRemote(self.ack(.pubAck, 1))
@@ -33,14 +33,14 @@ struct SpliceCoalescingTests: SpliceSuite {
         #expect(rig.splice.readsLocal)
     }
 
-    @Test("an incoming message ends the coalescing delay")
+    @Test("a bridge stops delaying messages for coalescing when an incoming message arrives")
     func anIncomingMessageEndsTheWait() throws {
         let rig = try self.rig()
         rig.fromRemote(self.message("commands/a", 1))
         #expect(rig.splice.readsLocal)
     }
 
-    @Test("occasional messages, large reads and backlogs are not delayed for coalescing")
+    @Test("a bridge does not delay occasional messages, large reads or backlogs for coalescing")
     func occasionalMessagesLargeReadsAndBacklogsDoNotWait() throws {
         #expect(try self.rig(gap: .milliseconds(10)).splice.readsLocal)
         #expect(try self.rig(size: 16 << 10).splice.readsLocal)

@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test(
-        "SUBSCRIBE uses a packet identifier half the range away from the messages in flight",
+        "a bridge's SUBSCRIBE uses a packet identifier half the range away from those of its messages in flight",
         arguments: [(100, 32_868), (32_768, 1), (40_000, 7232)] as [(UInt16, UInt16)]
     )
     func subscribesHalfTheRangeAway(inFlight: UInt16, id: UInt16) throws {
@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test(
-        "a filter is reported as removed only if the remote broker confirms the removal",
+        "a bridge reports a filter as removed only if the remote broker confirms the removal",
         arguments: [ProtocolVersion.v5, .v311]
     )
     func reportsOnlyConfirmedRemovals(version: ProtocolVersion) throws {
@@ -60,7 +60,7 @@ import Testing
         #expect(rig.notices == [.subscribed, .unsubscribed(version == .v5 ? ["b"] : ["a", "b"])])
     }
 
-    @Test("filters beyond the service's limit per SUBSCRIBE are sent in another packet")
+    @Test("a bridge sends another SUBSCRIBE for the filters that exceed the service's limit per packet")
     func splitsFiltersAtTheServiceLimit() throws {
         let rig = try SpliceRig(starts: false) {
             $0.service = .aws
@@ -78,7 +78,7 @@ import Testing
     }
 
     @Test(
-        "a refused or unanswered subscription is retried after a minute while sending continues",
+        "a bridge retries a refused or unanswered subscription after a minute, and keeps sending meanwhile",
         arguments: [true, false]
     )
     func keepsSendingAndRetriesAFailedSubscription(isRefused: Bool) throws {
@@ -105,7 +105,7 @@ import Testing
         #expect(rig.notices.last == .subscribed)
     }
 
-    @Test("pings follow the server's keep-alive, and an unresponsive server is detected while sending")
+    @Test("a bridge pings at the remote broker's keep-alive, and detects an unresponsive broker even while sending")
     func pingsAtTheServersIntervalAndDetectsSilenceWhileSending() throws {
         let rig = try SpliceRig { $1.remote.properties.serverKeepAlive = 10 }
         rig.advance(.seconds(5))
@@ -121,7 +121,7 @@ import Testing
         #expect(rig.ending == .keepAliveTimeout)
     }
 
-    @Test("a slow write times out only when it stops making progress", arguments: [0, 60])
+    @Test("a bridge's slow write times out only when it stops making progress", arguments: [0, 60])
     func aWriteTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
         let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
         rig.completesWrites = false
@@ -135,7 +135,7 @@ import Testing
         #expect(rig.ending == .keepAliveTimeout)
     }
 
-    @Test("the state message counts against the window, and its refusal is harmless")
+    @Test("a bridge's state message counts against its in-flight window, and a refusal of it does not stop the bridge")
     func theStateTopicUsesTheWindowAndMayBeRefused() throws {
         let rig = try SpliceRig(starts: false) {
             $0.stateTopic = "state"
@@ -153,7 +153,7 @@ import Testing
         #expect(rig.rejected == 0)
     }
 
-    @Test("the health message bypasses a full window and is repeated until it is acknowledged")
+    @Test("a bridge's health message bypasses a full in-flight window, and is repeated until it is acknowledged")
     func theHealthMessageBypassesAFullWindowAndIsRepeatedUntilAcknowledged() throws {
         let rig = try SpliceRig {
             $0.healthTopic = "state"
@@ -175,7 +175,7 @@ import Testing
         #expect(rig.toRemote() == [self.state("short", 32_768)])
     }
 
-    @Test("stopping completes the open exchanges and starts no new ones")
+    @Test("a stopping bridge completes its open message exchanges and starts no new ones")
     func stoppingFinishesHandshakesAndStartsNoOthers() throws {
         let rig = try SpliceRig { settings, _ in settings.stateTopic = "state" }
         rig.fromRemote(self.ack(.pubAck, 32_768), self.message("commands/a", 8))
@@ -191,7 +191,7 @@ import Testing
         #expect(rig.ending == .stopped)
     }
 
-    @Test("a local SUBACK and a DISCONNECT from either broker are reported to the caller")
+    @Test("a bridge's splice reports a local SUBACK, and a DISCONNECT from either broker, to its caller")
     func passesLocalResponsesAndDisconnectionsToTheShell() throws {
         let rig = try SpliceRig()
         let response = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
@@ -206,7 +206,7 @@ import Testing
     }
 
     @Test(
-        "no message is sent until the PUBREL sweep has finished, and a stalled sweep times out",
+        "a bridge sends no message until its PUBREL sweep has finished, and a stalled sweep times out",
         arguments: [true, false]
     )
     func sendsNoMessageUntilTheSweepHasFinished(finishes: Bool) throws {

@@ -4,7 +4,7 @@ import Protocol
 import Testing
 
 @Suite struct SpliceFailureTests: SpliceSuite {
-    @Test("at most one rejection a minute is reported, but every one becomes a dead letter")
+    @Test("a bridge reports at most one rejected message a minute, but makes each of them a dead letter")
     func reportsOneRejectionAMinute() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...3 {
@@ -16,7 +16,7 @@ import Testing
         #expect(rig.deadLetters == [1, 2, 3])
     }
 
-    @Test("a message that is too large or has no valid remote topic is rejected and acknowledged")
+    @Test("a bridge rejects and acknowledges a message that is too large or has no valid remote topic")
     func rejectsMessagesThatCannotBeSent() throws {
         let rig = try SpliceRig {
             $0.service = .aws
@@ -37,7 +37,7 @@ import Testing
         #expect(rig.rejected == 4)
     }
 
-    @Test("the PUBREL of a rejected QoS 2 message is forwarded although the message was not sent")
+    @Test("a bridge forwards the PUBREL of a rejected QoS 2 message although it did not send the message")
     func releasesTheIdentifierOfAnUnsentMessage() throws {
         let rig = try SpliceRig { settings, _ in settings.maximumPacketSize = 2000 }
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce, size: 2000))
@@ -47,7 +47,7 @@ import Testing
     }
 
     @Test(
-        "throttling by the remote broker halves the window, which then recovers gradually",
+        "throttling by the remote broker halves a bridge's in-flight window, which then recovers gradually",
         arguments: [0x93, 0x96, 0x97] as [UInt8],
         [true, false]
     )
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test(
-        "a DISCONNECT for too high a rate halves the configured or measured message rate",
+        "a DISCONNECT for too high a rate halves the bridge's configured or measured message rate",
         arguments: [40, nil] as [Int?]
     )
     func halvesTheConfiguredOrMeasuredRate(rate: Int?) throws {
@@ -84,7 +84,7 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test("no message is blamed for a disconnection unless a ping was answered first")
+    @Test("a bridge blames a disconnection on a message only if the remote broker answered a ping before it")
     func blamesNoMessageWithoutAPingResponse() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
@@ -98,7 +98,7 @@ import Testing
     }
 
     @Test(
-        "a timeout, network failure, takeover, shutdown or close after progress blames no message",
+        "a bridge blames no message for a timeout, network failure, takeover, shutdown, or close after progress",
         arguments: ["timeout", "network", "takeover", "shutdown", "progress"]
     )
     func otherEndingsNeverBlameAMessage(cause: String) throws {
@@ -118,7 +118,7 @@ import Testing
         }
     }
 
-    @Test("the acknowledgement timeout starts when the message's last byte has been written")
+    @Test("a bridge's acknowledgement timeout starts when the message's last byte has been written")
     func theTimeoutStartsWhenTheLastByteHasLeft() throws {
         let rig = try SpliceRig()
         rig.completesWrites = false
@@ -133,7 +133,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("acknowledgements of later messages do not postpone the timeout of an earlier one")
+    @Test("acknowledgements of later messages do not postpone a bridge's timeout for an earlier message")
     func laterAcknowledgementsDoNotHideADiscardedMessage() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
@@ -143,7 +143,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("slow acknowledgements and a slowly arriving packet cause no timeout until progress stops")
+    @Test("a bridge does not time out on slow acknowledgements or a slowly arriving packet until progress stops")
     func slowProgressIsNoTimeout() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...4 { rig.fromLocal(self.message("out/a", id, .exactlyOnce)) }

@@ -4,7 +4,7 @@ import Protocol
 import Testing
 
 @Suite struct SpliceFallbackTests: SpliceSuite {
-    @Test("the QoS fallback starts or ends only after the messages in flight have completed")
+    @Test("a bridge switches between QoS 2 and its QoS 1 fallback only after the messages in flight have completed")
     func finishesMessagesInFlightBeforeChangingQoS() throws {
         let rig = try SpliceRig { $1.fallback = QoSFallback(isWanted: true, resumed: [1]) }
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce), self.message("out/a", 2, .exactlyOnce))
@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test(
-        "only the packet that makes the remote broker close the connection is withheld, and it is retried",
+        "a bridge withholds only the packet that makes the remote broker close the connection, and retries it later",
         arguments: ["state", "denied/#", "site/retained"],
         [QoS.atMostOnce, .atLeastOnce]
     )

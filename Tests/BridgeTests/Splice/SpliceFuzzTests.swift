@@ -32,8 +32,8 @@ import Testing
                 rest = rest.dropFirst(length)
             }
             split.fromRemote(reads: reads)
-            // `SpliceShell` resends refused messages after each read, so they can overtake acknowledgements that later
-            // reads cause.
+            // `SpliceShell` resends refused messages after each read. A resent message can therefore overtake an
+            // acknowledgement that results from a later read.
             let interleaved = try self.busyRig(version)
             for read in reads { interleaved.fromRemote(bytes: read) }
             #expect(whole.ending == split.ending && whole.ending == interleaved.ending, "seed \(seed)")

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct SpliceIncomingTests: SpliceSuite {
     @Test(
-        "an incoming message is acknowledged only after the local broker has acknowledged it",
+        "a bridge acknowledges an incoming message only after the local broker has acknowledged it",
         arguments: ProtocolVersion.allCases
     )
     func acknowledgesOnlyAfterTheLocalBroker(version: ProtocolVersion) throws {
@@ -31,7 +31,7 @@ import Testing
         #expect(rig.received == 3)
     }
 
-    @Test("incoming messages are accepted beyond the Receive Maximum, even before SUBACK")
+    @Test("a bridge accepts incoming messages beyond its Receive Maximum, even before SUBACK")
     func acceptsAnyNumberOfMessagesEvenBeforeSubAck() throws {
         let rig = try SpliceRig {
             $1.subscribes = true
@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test(
-        "unmatched and refused incoming messages are acknowledged in their order of arrival",
+        "a bridge acknowledges unmatched and refused incoming messages in their order of arrival",
         arguments: [(QoS.atLeastOnce, AckKind.pubAck), (.exactlyOnce, .pubRec)]
     )
     func unmatchedAndRefusedMessagesAreAcknowledgedInOrder(qos: QoS, kind: AckKind) throws {
@@ -72,7 +72,7 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
-    @Test("outgoing messages are still sent for a while after a full local broker refuses an incoming one")
+    @Test("a bridge keeps sending outgoing messages for a while after a full local broker refuses an incoming one")
     func aFullLocalBrokerStillDrainsItsQueue() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 7))
@@ -87,7 +87,7 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
-    @Test("an incoming message that is too large is acknowledged and skipped", arguments: [200, 100_000])
+    @Test("a bridge acknowledges and skips an incoming message that is too large", arguments: [200, 100_000])
     func skipsAnOversizeMessage(size: Int) throws {
         let rig = try SpliceRig {
             $1.local.properties.maximumPacketSize = 100
@@ -105,7 +105,7 @@ import Testing
         #expect(rig.rejected == 1)
     }
 
-    @Test("an incoming message with invalid properties is acknowledged and rejected")
+    @Test("a bridge acknowledges and rejects an incoming message with invalid properties")
     func rejectsAMessageWithInvalidProperties() throws {
         let rig = try SpliceRig { settings, _ in settings.incoming = ["a"] }
         // The response topic is "#".
@@ -117,7 +117,7 @@ import Testing
 
     /// The inputs are a topic with `#`, a topic with `+`, a topic alias, and a second CONNACK.
     @Test(
-        "a protocol error by the remote broker ends the connection",
+        "a protocol error by the remote broker ends the bridge's connection",
         arguments: [
             [0x30, 4, 0, 1, 0x23, 0], [0x30, 4, 0, 1, 0x2B, 0], [0x30, 6, 0, 0, 3, 0x23, 0, 1], [0x20, 3, 0, 0, 0],
         ] as [[UInt8]]
@@ -130,7 +130,7 @@ import Testing
     }
 
     @Test(
-        "with more than 1,024 open QoS 2 exchanges, PUBCOMP packets are sent newest first",
+        "with more than 1,024 open QoS 2 exchanges, a bridge sends its PUBCOMP packets newest first",
         arguments: [UInt16(1_000), 1_100]
     )
     func aFloodOfExchangesIsCompletedNewestFirst(count: UInt16) throws {

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct SpliceOutgoingTests: SpliceSuite {
     @Test(
-        "an outgoing message is acknowledged only after the remote broker has acknowledged it",
+        "a bridge acknowledges an outgoing message only after the remote broker has acknowledged it",
         arguments: ProtocolVersion.allCases
     )
     func acknowledgesOnlyAfterTheRemote(version: ProtocolVersion) throws {
@@ -34,7 +34,7 @@ import Testing
         #expect(rig.splice.deadline == nil)
     }
 
-    @Test("a released packet identifier is reused only after its PUBCOMP")
+    @Test("a bridge reuses a released packet identifier only after its PUBCOMP")
     func aReleasedIdentifierIsReusedOnlyAfterItsCompletion() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.ack(.pubRel, 5), self.message("out/a", 5, .exactlyOnce))
@@ -44,7 +44,7 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 5, .exactlyOnce)])
     }
 
-    @Test("an unknown PUBREC is answered with PUBREL, and other unknown acknowledgements are ignored")
+    @Test("a bridge answers an unknown PUBREC with PUBREL, and ignores other unknown acknowledgements")
     func respondsToAnUnknownReceiptAndIgnoresOtherUnknownAcknowledgements() throws {
         let rig = try SpliceRig { settings, _ in settings.outgoing = ["out/#"] }
         rig.fromLocal(self.message("out/a", 1))
@@ -55,7 +55,7 @@ import Testing
         #expect(rig.ending == nil)
     }
 
-    @Test("a PUBREC that arrives before its message is resent does not release the message")
+    @Test("if a PUBREC arrives before a bridge has resent its message, the bridge resends it before sending PUBREL")
     func anEarlyReceiptDoesNotReleaseAMessageThatIsThenResent() throws {
         let rig = try SpliceRig()
         rig.fromRemote(self.ack(.pubRec, 1), self.ack(.pubRec, 9))
@@ -70,7 +70,7 @@ import Testing
     }
 
     @Test(
-        "a QoS 2 message is sent at the remote broker's maximum QoS, and its local exchange completes",
+        "a bridge sends a QoS 2 message at the remote broker's maximum QoS, and completes the local exchange",
         arguments: [QoS.atMostOnce, .atLeastOnce]
     )
     func lowersQoSAndCompletesTheLocalHandshake(qos: QoS) throws {
@@ -89,7 +89,10 @@ import Testing
         #expect(rig.sent == 1)
     }
 
-    @Test("the retain flag is cleared if the settings or the remote broker do not allow it", arguments: [true, false])
+    @Test(
+        "a bridge clears the retain flag if its settings or the remote broker do not allow retained messages",
+        arguments: [true, false]
+    )
     func dropsTheRetainFlag(bySetting: Bool) throws {
         let rig = try SpliceRig {
             $0.forwardsRetain = !bySetting
@@ -100,7 +103,7 @@ import Testing
     }
 
     @Test(
-        "MQTT 5 properties are forwarded, except for topic aliases and subscription identifiers",
+        "a bridge forwards MQTT 5 properties, except for topic aliases and subscription identifiers",
         arguments: [ProtocolVersion.v5, .v311]
     )
     func forwardsPropertiesExceptThoseOfOneHop(version: ProtocolVersion) throws {
@@ -119,7 +122,7 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 1, properties: kept), self.message("site/b", 2)])
     }
 
-    @Test("the window is the smaller of the configured limit and the remote broker's Receive Maximum")
+    @Test("a bridge's in-flight window is the smaller of its own limit and the remote broker's Receive Maximum")
     func observesTheSmallestWindow() throws {
         #expect(try SpliceRig(.v311).splice.localWindow == 20)
         #expect(try SpliceRig(.v311) { settings, _ in settings.maximumInflight = 1000 }.splice.localWindow == 1000)
@@ -134,7 +137,7 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 2)])
     }
 
-    @Test("the bytes in flight are limited, and a message above the limit is sent alone")
+    @Test("a bridge limits its bytes in flight, and sends a message above that limit alone")
     func limitsBytesInFlightButSendsALargerMessageAlone() throws {
         let rig = try SpliceRig { settings, _ in settings.service = .eventGrid }
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2, size: 70_000), self.message("out/a", 3))
@@ -145,7 +148,10 @@ import Testing
         #expect(rig.sent == 3)
     }
 
-    @Test("the service's message and byte rates are not exceeded in any second", arguments: [(1, 100), (20_000, 26)])
+    @Test(
+        "a bridge does not exceed the service's message and byte rates in any second",
+        arguments: [(1, 100), (20_000, 26)]
+    )
     func noSecondExceedsTheRates(size: Int, limit: Int) throws {
         let rig = try SpliceRig { settings, _ in settings.service = .aws }
         for _ in 0..<3 * limit { rig.fromLocal(self.message("out/a", 0, .atMostOnce, size: size)) }
@@ -159,7 +165,7 @@ import Testing
         #expect(rig.sent == 3 * limit)
     }
 
-    @Test("a full socket pauses reading from the other side, but both sides are never paused together")
+    @Test("a bridge stops reading from one broker while its socket to the other is full, but never from both")
     func aFullSocketPausesTheOtherSideButNeverBoth() throws {
         let rig = try SpliceRig()
         rig.setWritable(remote: false)
@@ -175,7 +181,7 @@ import Testing
         #expect(rig.ending == nil)
     }
 
-    @Test("messages waiting to be sent are limited in size and do not block acknowledgements")
+    @Test("a bridge limits the bytes of messages that wait to be sent, and they do not block acknowledgements")
     func heldMessagesAreBoundedAndDoNotBlockAcknowledgements() throws {
         let rig = try SpliceRig {
             $0.messageRate = 1

@@ -4,12 +4,12 @@ import Protocol
 import TestSupport
 import Testing
 
-/// A message is blamed only if the remote broker accepts others.
+/// Tests that a bridge gives up on a refused message only if the remote broker accepts other messages.
 @Suite struct SpliceRefusalTests: SpliceSuite {
     static let codes: [ReasonCode] = [.notAuthorized, .unspecifiedError, .quotaExceeded]
 
     @Test(
-        "if the remote broker refuses everything for a while, no message is lost or reordered",
+        "if the remote broker refuses everything for a while, a bridge loses and reorders no message",
         arguments: codes + [.messageRateTooHigh],
         [1, TestEnvironment.scaled(50, full: 1_500)]
     )
@@ -27,7 +27,7 @@ import Testing
         #expect(model.rig.rejected == 0 && model.connections == 1)
     }
 
-    @Test("messages published while a wrong ACL refuses them are later delivered in order")
+    @Test("messages that the remote broker's ACL refuses for a while are later delivered by the bridge in order")
     func liveMessagesDuringAWrongACLKeepTheirOrder() throws {
         let model = try QueueModel()
         for second in 0..<200 {
@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test(
-        "refused messages become dead letters and do not block the others",
+        "messages that the remote broker refuses become dead letters and do not block the bridge's other messages",
         arguments: codes + [.packetTooLarge],
         [1, 20, TestEnvironment.scaled(100, full: 1_024)]
     )
@@ -55,7 +55,7 @@ import Testing
         #expect(model.queue.isEmpty && model.connections == 1)
     }
 
-    @Test("a single refused message stays queued until another is accepted, and does not delay it")
+    @Test("a bridge keeps a single refused message queued until a later one is accepted, which is not delayed")
     func aLoneRefusedMessageWaitsForAnotherWithoutDelayingIt() throws {
         let model = try QueueModel()
         model.remote = { $0 == 1 ? .refuse(.notAuthorized) : .accept }
@@ -68,7 +68,7 @@ import Testing
     }
 
     @Test(
-        "refusals caused by a rate limit reject no message",
+        "a bridge gives up on no message if the remote broker's refusals are caused by a rate limit",
         arguments: [1, 10, 200],
         [ReasonCode.quotaExceeded, .messageRateTooHigh]
     )
@@ -89,7 +89,7 @@ import Testing
     }
 
     @Test(
-        "if the remote broker closes the connection on every message for a while, none is lost",
+        "if the remote broker closes the connection on every message for a while, the bridge loses none",
         arguments: [true, false]
     )
     func aRemoteThatClosesOnEverythingCostsNoMessage(refusesFirst: Bool) throws {
@@ -118,7 +118,10 @@ import Testing
         #expect(model.connections <= (refusesFirst ? 2 : 4) * poison.count + 16)
     }
 
-    @Test("an ignored message becomes a dead letter only if other messages are acknowledged", arguments: [true, false])
+    @Test(
+        "a message that the remote broker ignores becomes a dead letter only if other messages are acknowledged",
+        arguments: [true, false]
+    )
     func anIgnoredMessageIsBlamedOnlyIfOthersAreAcknowledged(acceptsOthers: Bool) throws {
         let model = try QueueModel()
         model.publish(10)
@@ -127,7 +130,7 @@ import Testing
         #expect(model.rig.deadLetters == (acceptsOthers ? [1] : []))
     }
 
-    @Test("a QoS 2 message that is refused twice is rejected without a PUBREL")
+    @Test("a bridge gives up on a QoS 2 message that the remote broker refuses twice, and sends no PUBREL for it")
     func aRefusedExactlyOnceMessageEndsWithoutARelease() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce), self.message("out/b", 2))

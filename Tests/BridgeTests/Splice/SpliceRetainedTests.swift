@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test(
-        "a resumed session requests retained messages only after its backlog has arrived",
+        "a bridge that resumes its session requests retained messages only after its backlog has arrived",
         arguments: [ProtocolVersion.v5, .v311]
     )
     func aResumedSessionSubscribesAfterItsBacklog(version: ProtocolVersion) throws {
@@ -38,7 +38,7 @@ import Testing
         #expect(rig.retainedNotices == [.retainedRequested, .retainedReceived])
     }
 
-    @Test("live traffic postpones the request for retained messages only briefly")
+    @Test("live traffic postpones a bridge's request for retained messages only briefly")
     func liveTrafficPostponesTheSubscriptionOnlyBriefly() throws {
         let rig = try SpliceRig(fetchesRetained: true)
         for id: UInt16 in 1...50 {
@@ -48,7 +48,7 @@ import Testing
         #expect(self.subscription(rig) != nil)
     }
 
-    @Test("each granted filter that matches a topic accounts for one stored retained message")
+    @Test("a bridge expects a stored retained message once for each granted filter that matches its topic")
     func eachGrantedFilterBringsOneCopy() throws {
         let rig = try SpliceRig(starts: false, fetchesRetained: true) {
             $0.incoming = ["a/#", "a/b", "refused/#"]
@@ -62,7 +62,7 @@ import Testing
         #expect(["a/b", "a/b", "a/b", "refused/a"].map { self.isStored($0, rig) } == [true, true, false, false])
     }
 
-    @Test("a new runner renews its subscriptions at once and requests retained messages later")
+    @Test("a newly started bridge renews its subscriptions at once and requests retained messages later")
     func aNewRunnerRenewsItsSubscriptionsAtOnceWithoutRetainedMessages() throws {
         let rig = try SpliceRig(starts: false, fetchesRetained: true) { $1.subscribes = true }
         rig.fromLocal(.pingResp)
@@ -74,7 +74,7 @@ import Testing
         #expect(self.subscription(rig)?.subscriptions.map(\.retainHandling) == [.send])
     }
 
-    @Test("a PINGRESP confirms only the retained QoS 0 messages sent before its PINGREQ")
+    @Test("a PINGRESP confirms only the retained QoS 0 messages that the bridge sent before its PINGREQ")
     func aPingConfirmsOnlyTheRetainedMessagesBeforeIt() throws {
         let rig = try SpliceRig()
         rig.retainedNotices = []

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct SpliceSlowLinkTests: SpliceSuite {
     @Test(
-        "a message in the kernel's send buffer times out only when the socket stops making progress",
+        "a bridge's message in the kernel's send buffer times out only when the socket stops making progress",
         arguments: [0, 60]
     )
     func aMessageInTheKernelTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
@@ -46,7 +46,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("later traffic on the socket does not postpone the timeout of a message that has left it")
+    @Test("later traffic does not postpone a bridge's timeout for a message that has already left the send buffer")
     func laterTrafficDoesNotHideAMessageThatHasLeft() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1))
@@ -58,7 +58,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("the timeout for a large message doubles on each attempt if the socket shows no progress")
+    @Test("a bridge's timeout for a large message doubles on each attempt if the socket shows no progress")
     func theTimeoutDoublesIfProgressIsHidden() throws {
         let rig = try SpliceRig()
         for seconds: Int64 in [60, 120, 240] {
@@ -71,7 +71,7 @@ import Testing
         }
     }
 
-    @Test("on a slow link, a QoS 0 message overtakes all of the backlog that is not yet written")
+    @Test("on a bridge's slow connection, a QoS 0 message overtakes all of the backlog that is not yet written")
     func aValueAtQoS0OvertakesAllButALittleOfTheBacklog() throws {
         let rig = try SpliceRig()
         rig.completesWrites = false

@@ -14,7 +14,7 @@ struct BucketSourceTests {
         let store = RetainedStore()
         for number in 0..<2_000 {
             Array("state/\(number)".utf8).withUnsafeBytes { topic in
-                // Without an expiry, the record is passed on unread.
+                // A record without an expiry is never parsed, so the topic's bytes can serve as the record.
                 _ = store.apply(
                     topic: topic,
                     record: topic,

@@ -83,7 +83,8 @@ struct ClusterCheckTests {
 
     @Test("a cluster check accepts a replica of a busy table that matches a state reported in a later round")
     func busyTable() {
-        // In the first round the replicas are newer than node a's report. Its second report includes their state.
+        // In the first round, the table replicas are newer than the table that node a reports. In the second round,
+        // node a also lists the state that those replicas had.
         var first = Self.reports()
         var second = Self.reports()
         let seen = Self.table(of: "a", sequence: 8)

@@ -19,7 +19,7 @@ struct ClusterConditionTests {
     }
 
     @Test(
-        "an unreachable member that a peer reports keeps its age, and makes the cluster unhealthy only if it failed",
+        "a node learns from a peer how long a member has been gone, and a graceful leave keeps the cluster healthy",
         arguments: [false, true]
     )
     func absences(hasLeft: Bool) {

@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("the newest of several promoted replicas is used, but among in-sync ones proof of the primary's death wins")
+    @Test("the newest promoted replica wins, but with several replicas, one promoted on proof of death ranks first")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {

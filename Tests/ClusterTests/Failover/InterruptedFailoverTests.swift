@@ -49,7 +49,8 @@ struct InterruptedFailoverTests {
         for running in peers + [node] { try await running.stop() }
     }
 
-    /// Returns the backlog's state after one heartbeat with the obstacle, and after a second heartbeat without it.
+    /// Returns two states of the promoted replica's backlog: after a heartbeat with `obstacle` in place, and after a
+    /// second heartbeat with `obstacle` removed.
     private static func states(of hub: LinkHub, around obstacle: Obstacle) -> [State] {
         let primary = NodeID(name: "primary", epoch: 1)
         let name = PromotedReplica.name(of: primary, at: "host")

@@ -51,7 +51,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a new node replaces a member that fails after it has joined only if the cluster had three or more members")
+    @Test("if a member fails after a new node has joined, that node replaces it only if it has three or more peers")
     func laterFailure() {
         func choice(
             peers: Set<String>,

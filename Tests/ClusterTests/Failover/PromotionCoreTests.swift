@@ -24,7 +24,7 @@ struct PromotionCoreTests {
         #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
 
-    @Test("a possibly outdated replica is promoted for a client or after a wait, but not on proof of death")
+    @Test("a possibly outdated replica is promoted once a client connects or 2 s pass, not at once on proof of death")
     func doubt() {
         for comes in [true, false] {
             var core = self.core()

@@ -77,7 +77,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "a connection announcement that replaces a recent local one is sent directly instead of being relayed",
+        "a peer's connection is announced directly if it replaces a recent local connection of the same client",
         arguments: [1, 60]
     )
     func replacement(seconds: Int) {
@@ -88,7 +88,7 @@ struct ConnectionRelayTests {
         #expect(log.page(after: 0, countMax: 9).connections == (seconds == 1 ? [later] : []))
     }
 
-    @Test("a page of direct connection announcements omits relayed ones, and its serial stops at the last direct one")
+    @Test("a page of direct connection announcements omits relayed ones, and has the serial of its last entry")
     func end() {
         var log = ConnectionLog()
         log.note(self.connection, isLocal: true, nowSeconds: 0)

@@ -119,7 +119,7 @@ struct LinkQueueTests {
         #expect(run.sender.finished == UInt64(run.sequencedProduced.count))
     }
 
-    @Test("a congested link queue drops its oldest QoS 0 messages, keeps QoS 1, and is congested until acknowledged")
+    @Test("a congested link queue drops its oldest QoS 0 messages, keeps QoS 1, and recovers once they are confirmed")
     func bounds() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 1_000_000, messagesMax: 100, batchBytes: 26))
         _ = try sender.onConnected(peerSequence: 0)
@@ -197,8 +197,8 @@ struct LinkQueueTests {
         var receiver = LinkReceiver()
         _ = receiver.onHello(stream: 1)
         try receiver.onPosition(nextSequence: try sender.onConnected(peerSequence: 0))
-        /// Creates records, two thirds of them for a share group. `taken` holds those group records whose QoS is in
-        /// `qos`.
+        /// Creates records, of which two thirds are for a share group. Returns all records as `all`, and the share
+        /// group's records whose QoS is in `qos` as `taken`.
         func records(_ numbers: ClosedRange<UInt8>, taken qos: Set<UInt8>) -> (all: ByteBuffer, taken: ByteBuffer) {
             var all = ByteBuffer()
             var taken = ByteBuffer()

@@ -49,7 +49,7 @@ struct ClaimBatchTests {
         #expect(due == [[], Array(0..<511)])
     }
 
-    @Test("with steady claims in a large cluster, a batch is sent sooner when only one peer is still awaited")
+    @Test("in a large cluster, the next batch of session claims is sent sooner if only one peer has yet to respond")
     func steadyArrivals() {
         var pacer = ClaimPacer<Int>()
         let open = ClaimPacer<Int>.Load(peers: 29, awaited: 29)

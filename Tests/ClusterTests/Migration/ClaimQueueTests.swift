@@ -34,7 +34,7 @@ struct ClaimQueueTests {
         return started
     }
 
-    @Test("each finished session claim starts the oldest queued one, however long they take, until none is left")
+    @Test("whenever a session claim finishes, however late, the oldest queued claim starts")
     func order() {
         var queue = self.queue()
         let started = (1...6).map { self.finish(UInt64($0), in: &queue, after: Int64(20 * $0)) }

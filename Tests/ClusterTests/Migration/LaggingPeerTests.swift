@@ -195,7 +195,7 @@ struct LaggingPeerTests {
         #expect(early.isEmpty, "the session first waits for the backlog")
         let actions = core.onTime(self.now + core.settings.markerTimeout) + core.onStored(number, now: self.now)
         #expect(actions.prefix(2) == [.rejectFrom(number, source: "a", ["x"]), .hold("x")])
-        // The source has not received the marker, or it would not announce that it is ready for one.
+        // The source announces that it is ready for the marker, which shows that the marker has not reached it.
         let markerRequest = MigrationMessage.markerRequest(claim: number, source: "a", tableSequence: 4)
         #expect(
             core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now) == [
@@ -230,7 +230,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migrated session accepts messages from a restarted peer whose restart only the destination knows of")
+    @Test("a migrated session accepts a peer's messages if the peer has restarted without the source knowing")
     func unknownToSource() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onKnown("x", epoch: 8, now: self.now)
@@ -335,7 +335,8 @@ struct LaggingPeerTests {
         var core = self.core("a", knowing: ["b"], takesBack: false)
         let key = ClaimKey(destination: "b", number: 5)
         _ = self.send(&core, key)
-        // In the second round the process has not changed again, but after a restart it is still not the claimant.
+        // The second iteration sees the same boot epoch as the first. Even so, a restarted destination must not be
+        // mistaken for the process that made the claim.
         for _ in 0..<2 {
             _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
             _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)

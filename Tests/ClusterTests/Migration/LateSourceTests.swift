@@ -21,7 +21,7 @@ struct LateSourceTests {
         .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer(integer: UInt32(0)))
     }
 
-    @Test("a node that responds after a claim has timed out keeps its session, which is then compared with the new one")
+    @Test("a node that responds after a claim has timed out keeps its session, and the two sessions are then compared")
     func late() throws {
         var (core, number) = self.claiming()
         #expect(core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
@@ -149,7 +149,7 @@ struct LateSourceTests {
         #expect(!core.onLinkUp("a", now: self.now).contains { if case .send(.claim, _) = $0 { true } else { false } })
     }
 
-    @Test("a claim that waits for the source's replica is interrupted when the source returns and withdraws")
+    @Test("a claim that waits for the source's replica is interrupted if the source returns and reports no session")
     func twoSided() {
         var (core, number) = self.claiming()
         _ = core.onKnown("a", epoch: 7, now: self.now)
@@ -229,7 +229,7 @@ struct LateSourceTests {
         let key = ClaimKey(destination: "a", number: 1)
         let claim = MigrationMessage.Claim(number: 1, epoch: 8, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "a", now: self.now)
-        // The client is about to be connected here: its own claim comes a moment later.
+        // The client is connecting to this node, which sends its own claim a moment later.
         #expect(core.onFenced(key, .claiming, now: self.now) == [.retry(claim, from: "a")])
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)

@@ -86,7 +86,7 @@ struct MigrationCoreTests {
         #expect(actions.last == expected)
     }
 
-    @Test("a cancelled claim makes the source announce that it keeps the session, in case a second one exists")
+    @Test("after a cancelled claim, the source tells the claimant that it still has the session")
     func reportsRemainingSessions() {
         var core = self.source()
         let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
@@ -98,7 +98,7 @@ struct MigrationCoreTests {
         #expect(core.migratingCount == 0)
     }
 
-    @Test("a session that stays after a cancelled claim is also announced to third nodes")
+    @Test("after a cancelled claim, the source also tells uninvolved nodes that it still has the session")
     func reportsRemainingSessionsToAll() {
         var core = self.source()
         _ = core.onLinkUp("c", now: self.now)

@@ -101,7 +101,7 @@ struct OfferTests {
         #expect(core.offers?.open.count == 64)
     }
 
-    @Test("claims for clients without a session on this node do not slow its session offers down")
+    @Test("a node keeps offering its sessions at full speed while peers claim sessions that it does not have")
     func otherClients() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(100), to: ["b"], now: self.now)

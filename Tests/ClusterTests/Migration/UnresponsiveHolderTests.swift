@@ -191,7 +191,7 @@ struct UnresponsiveHolderTests {
         )
     }
 
-    @Test("a peer's list of its current clients removes that peer as the location of all other clients")
+    @Test("when a peer lists its clients, the location table forgets that peer for every client that is not listed")
     func census() throws {
         var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }

@@ -238,7 +238,7 @@ struct ReplicaComparisonTests {
             let page = try Self.page(packetIDs.map { Self.receipt($0) }, isLast: isLast)
             #expect(await self.compare(page, with: store) == .different)
             #expect(log.lines(with: "differs", "owner=a", "table=receipts", text).count == 1)
-            // The replica is kept until there is a better one.
+            // The differing replica is kept until a new replica is complete.
             #expect(store.completeHeader?.position.batch == 4)
         }
     }

@@ -108,7 +108,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a member that refuses a replica is asked again soon, and less often if long transfers are wasted",
+        "a member that refuses a replica is asked again soon, but with backoff if it refuses after a long transfer",
         arguments: [
             (false, 5_000, [2, 2, 2]), (true, 5_000, [1, 2, 4, 8, 16, 30, 30]), (true, 500, [1, 2, 4, 5, 5]),
             (true, 10, [1, 2, 2]),
@@ -160,7 +160,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("replica placement uses another zone as soon as its node is back, and reports it as unused until then")
+    @Test("a primary reports another zone as unused while its node is unresponsive, and uses it again on its return")
     func zoneReturns() {
         let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
         var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 1)

@@ -192,7 +192,7 @@ struct ReplicaSimulation {
         for (name, phase, _) in self.primary.replicas where phase == .inSync {
             guard let node = self.nodes[name], !node.isEmpty else { continue }
             guard let applied = node.receiver.applied else {
-                // The member has refused the replica since, and the primary is about to learn that.
+                // The member has just refused the replica, and the refusal has not reached the primary yet.
                 continue
             }
             #expect(applied.batch >= through)

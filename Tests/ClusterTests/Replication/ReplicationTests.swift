@@ -163,9 +163,9 @@ struct ReplicationTests {
         // The report is ignored, because this node is still the primary's replica node.
         #expect(try await report(batch) == ["a"])
         if isConnected {
-            // A report from a later process that started empty says nothing about this replica. A report from one that
-            // resumed the same storage does, even if the previous process still appears to be connected, as after a
-            // power loss.
+            // A report from a later process of the primary does not affect this replica if that process started empty.
+            // It does affect the replica if the process resumed the same storage, even while the previous process still
+            // appears to be connected, as after a power loss.
             #expect(try await report(batch, later: 1) == ["a"])
             #expect(
                 try await eventually {

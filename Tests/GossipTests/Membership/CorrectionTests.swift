@@ -116,7 +116,7 @@ struct CorrectionTests {
         #expect(suspects >= 6)
     }
 
-    @Test("a node that suspects a member that has left is sent the leave, once its broadcast has ended")
+    @Test("once a leave is no longer broadcast, a node that still suspects the departed member is sent the leave")
     func left() throws {
         var core = try Self.core(peers: 3)
         let leave = GossipMessage.dead(Accusation(incarnation: 6, node: "p1", from: "p1"))

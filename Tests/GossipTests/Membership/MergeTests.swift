@@ -207,7 +207,7 @@ struct MergeTests {
     }
 
     @Test(
-        "an accusation of this node is refuted with a higher incarnation",
+        "a node refutes a gossip accusation against itself with a higher incarnation",
         arguments: [(99, 100), (100, 101), (150, 151)] as [(UInt32, UInt32)]
     )
     func refute(accused: UInt32, result: UInt32) {
@@ -229,7 +229,7 @@ struct MergeTests {
         }
     }
 
-    @Test("gossip about an earlier run of this node at the same address is refuted without a probe")
+    @Test("a node refutes gossip about its own earlier run at the same address without probing that address")
     func earlierStart() {
         var core = Self.core(epoch: 50)
         let echo = Self.alive(120, node: "me", address: [10, 0, 0, 1], epoch: 49)
@@ -314,7 +314,7 @@ struct MergeTests {
         #expect(heard[[10, 0, 0, 4]]?.map(\.from) == ["me"])
     }
 
-    @Test("a ping for another node gets no response")
+    @Test("a node does not respond to a gossip ping that names another node")
     func foreignPing() {
         var core = Self.core()
         #expect(Self.feed(&core, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)

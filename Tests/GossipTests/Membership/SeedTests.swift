@@ -39,7 +39,7 @@ struct SeedTests {
         return nil
     }
 
-    @Test("all of a seed's IPv4 and IPv6 addresses are tried, except this node's own and public ones")
+    @Test("a joining node tries all of a seed's IPv4 and IPv6 addresses, except its own and public ones")
     func allAddresses() {
         var core = Self.core()
         #expect(core.start(now: Self.start) == [.resolve(seed: 0)])
@@ -82,7 +82,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a seed that turns out to be this node is skipped from then on")
+    @Test("a node that finds that a seed is itself skips that seed from then on")
     func itself() throws {
         var core = Self.core()
         _ = core.start(now: Self.start)

@@ -28,7 +28,7 @@ struct SuspicionTests {
         #expect(suspicion.confirmations == 1)
     }
 
-    @Test("with three expected confirmations, the timeout falls logarithmically, as in memberlist")
+    @Test("with three expected confirmations, a suspicion's timeout falls logarithmically, as in memberlist")
     func logarithm() {
         var suspicion = Suspicion(from: "a", members: 9, profile: .wan, now: self.start)
         // The minimum is 15 s and the maximum 90 s, so c confirmations give 90 - 75 × ln(c + 1) / ln 4.

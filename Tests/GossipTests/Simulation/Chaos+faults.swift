@@ -137,7 +137,7 @@ extension Chaos {
         self.simulation.drive(life.node) { $0.setTags(["zone": value], now: $1) ?? [] }
     }
 
-    /// Simulates a link that reports a process as dead, rightly or wrongly.
+    /// Simulates a link that reports a random process as dead, whether or not that process is still running.
     private func confirmDeath() {
         guard let witness = self.pickUp(), let accused = self.lives.randomElement(using: &self.generator) else {
             return

@@ -33,8 +33,8 @@ struct GossipTable {
 
     static let losses = [0, 0.1, 0.25]
 
-    /// The simulated time for each rate of false deaths. Large clusters get less, because packet loss generates so much
-    /// traffic in them.
+    /// The simulated node-hours over which each rate of false deaths is measured. Large clusters get fewer, because
+    /// packet loss generates so much traffic in them.
     var nodeHours: Double { self.size < 100 ? 20 : self.size < 1_000 ? 10 : 4 }
 
     var name: String { self.usesLifeguard ? "Dunlin" : "plain SWIM" }

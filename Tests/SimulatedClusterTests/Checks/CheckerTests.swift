@@ -232,7 +232,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker excuses a message that an older resumed session missed only if its node was unaware of it",
+        "the checker excuses a resumed older session's missed message only if the publisher's node never knew it",
         arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
     )
     func olderSession(variant: String) throws {

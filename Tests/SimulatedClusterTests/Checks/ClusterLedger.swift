@@ -19,7 +19,7 @@ struct ClusterLedger {
         /// The last time at which all links had been up for a while; 0 if that has not happened since the node started.
         var fullyLinkedAt: UInt64
         var acknowledgedAt: UInt64?
-        /// How often its publisher has sent it.
+        /// How many times the publisher has sent the message.
         var transmissions: Int = 1
         /// When the publisher first retransmitted the message to another process.
         var resentElsewhereAt: UInt64?
@@ -36,13 +36,14 @@ struct ClusterLedger {
         var qos: QoS
         var generation: Int
         var requestedAt: UInt64 = 0
-        /// The session is not persistent, and its SUBACK took long enough to have stopped waiting for peers.
+        /// Whether the session is not persistent and its SUBACK came so late that the node may have stopped waiting for
+        /// its peers.
         var mayBeUnconfirmed = false
         var acknowledgedAt: UInt64?
         /// The boot epochs of the nodes that were linked to the client's node when SUBACK arrived.
         var linked: Set<UInt64> = []
-        /// The indexes of the nodes in `linked`, if the session is persistent and all nodes have disks. The
-        /// subscription then outlasts their restarts, and any new session that its client gets meanwhile.
+        /// The indexes of the nodes in `linked`; empty unless the session is persistent and all nodes have disks. Such
+        /// a subscription stays in force when those nodes restart, even if its client gets a new session meanwhile.
         var informedNodes: Set<Int> = []
         var isUnsubscribed = false
 
@@ -162,7 +163,7 @@ struct ClusterLedger {
     var isScripted = false
     /// No node is declared dead in this run.
     var areAllNodesAlive = true
-    /// If true, no fault excuses reordering. In a script, no cause excuses any other finding either.
+    /// If true, no fault excuses reordering. In a scripted run, findings of all other kinds are not excused either.
     var reportsAllAnomalies = false
     /// Exempts the order of messages from `reportsAllAnomalies`.
     var allowsReordering = false
@@ -233,7 +234,7 @@ struct ClusterLedger {
         return self.clients[message.publisher].visits[message.visit]
     }
 
-    /// When the client last left a node that had accepted it, before its present connection.
+    /// The time at which the client left its last accepted connection before the current one.
     func lastLeft(_ client: Int) -> UInt64 {
         let record = self.clients[client]
         guard let last = record.visits.dropLast().lastIndex(where: \.isConnected) else { return record.visits[0].time }
@@ -344,9 +345,9 @@ struct ClusterLedger {
         self.isReplicated(since: since) && self.isStored(client)
     }
 
-    /// Whether the client must find its session: it is back at the node of its last connection, has used no other node
-    /// since, and that node has stored the session. A session is certain to be stored once one of its subscriptions was
-    /// acknowledged, unless it has just migrated.
+    /// Whether the client must find its session again. That is so if it has returned to the node of its last
+    /// connection, has used no other node in between, and that node has stored the session. A session is certain to be
+    /// stored once one of its subscriptions has been acknowledged, unless it has just migrated.
     func hasResumed(_ client: Int) -> Bool {
         guard self.isStored(client) else { return false }
         let visits = self.clients[client].visits

@@ -28,7 +28,7 @@ extension ClusterSimulation {
         return first.generation == receipt.generation
     }
 
-    /// Whether MQTT requires the last of these receipts of one message.
+    /// Whether the last of these receipts, which are all of one message, is a repetition that MQTT requires.
     private func isRetransmission(_ receipts: [GroupReceipt]) -> Bool {
         let ((client, previous), last) = (receipts[receipts.count - 2], receipts[receipts.count - 1])
         let message = self.ledger.messages[previous.message]
@@ -63,7 +63,7 @@ extension ClusterSimulation {
         if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
         if message.isWill, !self.hasReplicas || !self.clients[client].isPersistent { return .willUnrecorded }
         if self.mayBePresumed(message) { return .acceptedLate }
-        // Scripts that meet this condition fail only a node whose replica is in sync, so nothing excuses a duplicate.
+        // In these scripts, a node fails only while its replica is in sync, so nothing excuses a duplicate.
         if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.isUnsure(since: message.sentAt) {
             return nil
         }
@@ -102,7 +102,8 @@ extension ClusterSimulation {
 
     /// The longest time from a QoS 1 receipt until its deletion is stored and replicated, if nothing fails.
     func settlingTime(of client: Int) -> UInt64 {
-        // The primary and the replica each finish one write and make another, and a write waits twice.
+        // The primary and the replica each finish the current write and then make another. Each of these four writes
+        // has two disk delays.
         let disks: Double = 8 * (self.nodes.map(\.diskDelayMaxMilliseconds).max() ?? 0)
         // The network delays are the PUBACK, the round trip of an earlier batch, the batch itself, and two waits for a
         // full TCP window.
@@ -181,7 +182,7 @@ extension ClusterSimulation {
         }
         if self.ledger.hasSecondDeath { return .historyLost }
         if members.contains(where: { self.ledger.isSplit($0.client, since: message.sentAt) }) { return .otherSide }
-        // Nothing records what a member without a persistent session had received when its node failed.
+        // If a member's session is not persistent, the record of what it has received is lost when its node fails.
         for member in members where !self.clients[member.client].isPersistent {
             let record = self.ledger.clients[member.client]
             guard let receipt = record.received.first(where: { $0.message == number }) else { continue }
@@ -232,8 +233,9 @@ extension ClusterLedger {
         return publisher.generationAt <= message.sentAt && Set(later).count <= 1 && deaths <= 1
     }
 
-    /// Whether a client has changed nodes since a message was sent. One change does not count if the client shared the
-    /// publisher's node, which died. Only a session's own node knows what the session has received.
+    /// Whether a client has changed nodes since a message was sent, which matters because only a session's own node
+    /// knows what the session has received. If the client was on the publisher's node, which died, its first change of
+    /// node does not count.
     private func hasMigrated(_ client: Int, since message: Message) -> Bool {
         let visits = self.clients[client].visits
         let home = visits.last { $0.time <= message.sentAt && $0.isConnected }?.epoch

@@ -9,7 +9,8 @@ extension ClusterSimulation {
     /// How long an acknowledgement may take to be stored and replicated.
     private static let recentTime: UInt64 = FaultHistory.second
 
-    /// The incident of a repeated or late receipt. It belongs to the last fault since the message was published.
+    /// Returns the incident of a repeated or late receipt. The incident belongs to the last fault between the message's
+    /// publication and the receipt, or to the connection if there was no fault.
     func incident(of receipt: ClusterLedger.Receipt, by client: Int) -> Finding.Scope {
         let sentAt = self.ledger.messages[receipt.message].sentAt
         let fault = self.ledger.windows.overlapping(from: sentAt, to: receipt.time).last?.fault

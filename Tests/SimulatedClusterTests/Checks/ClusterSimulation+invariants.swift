@@ -29,8 +29,8 @@ extension ClusterSimulation {
 
 private final class InvariantChecker {
     private let bytes = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<MigrationCore>.size, alignment: 8)
-    /// The core that `bytes` was copied from. Keeping it shares its collections with the live core, so that any change
-    /// to a collection copies it and thereby changes the live core's bytes.
+    /// The core that `bytes` was copied from. This copy shares its collections with the live core. Any change to a
+    /// collection therefore triggers copy-on-write, which shows as a change in the live core's bytes.
     private var checked: MigrationCore?
     private var recheckAt: UInt64 = 0
 

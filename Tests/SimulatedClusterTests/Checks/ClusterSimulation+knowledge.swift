@@ -37,8 +37,8 @@ extension ClusterSimulation {
         self.living.filter { $0 === node || self.hasWorkingLink($0, node) }.map(\.epoch)
     }
 
-    /// Whether some session may have no replica now. An injected fault must explain that: the status that the brokers
-    /// report can only make the result false.
+    /// Whether some session may have no replica now. This is true only if the brokers report a missing replica and an
+    /// injected fault explains it, so that a broker's own report can never excuse a loss.
     var mayLackReplica: Bool {
         let since: UInt64 = max(self.startedAt, self.time.now - Self.failoverTime)
         let isExplained: Bool =
@@ -79,10 +79,11 @@ extension ClusterSimulation {
 
     // MARK: Conclusions
 
-    /// Why the session that served `second` may not have known of `first`; nil if it must have.
+    /// Returns the reason why the session that delivered `second` may not have known that `first` was delivered, or nil
+    /// if it must have known.
     ///
-    /// A session's history follows its client from node to node, and passes to the replicas of a node that fails.
-    /// Faults of nodes outside that path explain nothing.
+    /// A session's history follows its client from node to node, and passes to the replicas of a node that fails. A
+    /// fault of a node that never had the history is not accepted as a reason.
     func historyGap(of client: Int, _ first: ClusterLedger.Receipt, _ second: ClusterLedger.Receipt) -> Finding.Cause? {
         guard first.visit != second.visit, !self.ledger.areAllNodesAlive else { return nil }
         let visits = self.ledger.clients[client].visits
@@ -126,7 +127,8 @@ extension ClusterSimulation {
         return nil
     }
 
-    /// Whether the node of `visit` could hear, when it accepted that connection, from a process that knew of `earlier`.
+    /// Whether the node that accepted the connection `visit` could, at that time, hear from a process that knew of the
+    /// connection `earlier`.
     func couldKnow(of earlier: ClusterLedger.Visit, at visit: ClusterLedger.Visit) -> Bool {
         let announcedAt: UInt64 = (earlier.connectedAt ?? earlier.time) + Self.announcementTime
         return visit.reachable.contains { (epoch: UInt64) -> Bool in

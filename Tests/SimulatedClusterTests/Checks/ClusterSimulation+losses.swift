@@ -69,9 +69,11 @@ extension ClusterSimulation {
 
     // MARK: Persistent sessions
 
-    /// Whether the only copy of the session may have been lost with the memory of a node without a disk. That excuses a
-    /// message if the lost session held it, if the subscription has received no later message, or if later messages
-    /// came through an older session that the publisher's node did not know.
+    /// Whether the message may be missing because the only copy of the session was lost with a node that has no disk.
+    /// One of these conditions must also hold:
+    /// - The lost session held the message.
+    /// - The subscription has received no later message.
+    /// - Later messages came through an older session that the publisher's node did not know.
     private func mayBeLostWithSession(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
         let sentAt = self.ledger.messages[number].sentAt
         return self.faults.exits.contains { exit in
@@ -85,8 +87,9 @@ extension ClusterSimulation {
         }
     }
 
-    /// Whether the client later resumed an older session, on a node that the publisher's node had been unable to reach
-    /// from its own start, or from that session's start, until the message was published.
+    /// Whether the client later resumed an older session that the publisher's node cannot have known. That is so if the
+    /// session's node was unreachable from the publisher's node the whole time from the start of the publisher's node,
+    /// or of the session, until the message was published.
     private func hasUnknownSession(
         before subscription: ClusterLedger.Subscription,
         for message: ClusterLedger.Message

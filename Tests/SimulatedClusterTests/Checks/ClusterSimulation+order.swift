@@ -109,7 +109,8 @@ extension ClusterLedger {
             $0.client == client && $0.generation == generation && $0.matches(message.topic)
                 && $0.acknowledgedAt.map { $0 < message.sentAt } == true
         }
-        // At QoS 0 the first copy may have been lost. If nodes may be declared dead, it may have been lost at any QoS.
+        // The first transmission of a resent message may have been lost: at QoS 0 in any run, and at every QoS in a run
+        // in which nodes may be declared dead.
         let isSure = self.areAllNodesAlive && self.clients[client].received.last?.qos != .atMostOnce
         let isFirst = isSure || !message.isResent
         // A message that a member has not acknowledged goes to another member later.

@@ -88,7 +88,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Why the nodes may consider an earlier connection of the client its latest.
+    /// Returns the reason why the nodes may mistake an earlier connection of the client for its latest, or nil if there
+    /// is none.
     private func causeOfMissingWill(_ will: Int, _ client: VirtualClient) -> Finding.Cause? {
         let last = self.ledger.origin(of: will)
         let unknown = self.ledger.clients[client.index].visits.dropLast().filter { !self.couldKnow(of: $0, at: last) }

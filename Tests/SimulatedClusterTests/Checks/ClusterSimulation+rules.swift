@@ -57,7 +57,7 @@ extension ClusterSimulation {
                 let writes = self.ledger.messages.indices.filter {
                     self.ledger.messages[$0].topic == topic && self.ledger.messages[$0].payload == value
                 }
-                // A value that has expired has no write.
+                // If the retained value has expired, no published message matches it, and the topic is skipped.
                 guard last != value, let first = writes.first, self.hasAccurateClocks || !value.isEmpty else {
                     continue
                 }

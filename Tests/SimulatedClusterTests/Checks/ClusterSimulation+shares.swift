@@ -122,7 +122,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Whether this member can be chosen: its nodes were not declared dead, and the publisher's node is still alive.
+    /// Whether the job can be given to this member: no node with the member's session was declared dead since the job
+    /// was sent, and the publisher's node is still alive.
     private func isReached(_ number: Int, _ member: ClusterLedger.Subscription) -> Bool {
         let message = self.ledger.messages[number]
         let holders = self.ledger.holders(of: member.client, since: message.sentAt)

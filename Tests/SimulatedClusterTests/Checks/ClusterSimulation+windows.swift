@@ -64,7 +64,7 @@ extension ClusterSimulation {
     }
 }
 
-/// Conclusions from the faults since a given time.
+/// Queries about what the faults since a given time may have done to sessions.
 extension ClusterLedger {
     /// Whether sessions may have been lost with nodes that adopted them, and to which their clients never connected.
     func isUnsure(since: UInt64) -> Bool {

@@ -31,7 +31,8 @@ struct FaultHistory {
         /// For each client, the other nodes that may have had a copy of its session.
         var otherReplicas: [Int: Set<Int>]
         var epoch: UInt64 = 0
-        /// The cluster has replicas, and no fault explains why one would have been out of sync.
+        /// Whether the process's replicas must have been in sync: the cluster has replicas, and no fault excuses a
+        /// missing one.
         var wasReplicated = false
     }
 
@@ -59,7 +60,7 @@ struct FaultHistory {
         }
     }
 
-    /// The significant separations that overlap a period.
+    /// Returns the separations that overlap a period and for which `isSignificant` is true.
     func separated(from start: UInt64, to end: UInt64 = .max) -> [Separation] {
         self.separations.filter { (separation: Separation) -> Bool in
             let earliest: UInt64 = separation.start - Self.samplingInterval

@@ -60,7 +60,8 @@ struct Tally {
             .filter { $0.count > $0.ceiling }.map { "\($0.name): \($0.count) > \($0.ceiling)" }
     }
 
-    /// Each rate is about twice the highest usual one. The constants allow for one burst in a small sample.
+    /// Returns the ceilings on excused losses. Each is a percentage of the checks, about twice the highest that runs
+    /// usually reach, plus a constant that allows for one burst in a small sample.
     private func lossLimits(for profile: ClusterSimulation.FaultProfile) -> [Limit] {
         let percent = profile == .links ? 0 : profile == .pair ? 4 : profile.isOperated ? 1 : 8
         return Self.columns.map { name, column in
@@ -71,8 +72,8 @@ struct Tally {
         }
     }
 
-    /// The rates are 1.5 to 4 times the highest usual ones, and dominate the ceiling of a large sample. The constant
-    /// dominates that of a small sample, whose incidents cluster in a few runs.
+    /// Returns the ceilings on incidents. Each is a share of the deliveries, 1.5 to 4 times the highest that runs
+    /// usually reach, plus a constant. The constant matters in a small sample, whose incidents cluster in a few runs.
     private func incidentLimits(for profile: ClusterSimulation.FaultProfile) -> [Limit] {
         func ceiling(perMille: Double) -> Int { 30 + Int(Double(self.deliveries.checked) * perMille / 1_000) }
         let causes = self.causes.sorted { $0.key.rawValue < $1.key.rawValue }.map { cause, count -> Limit in

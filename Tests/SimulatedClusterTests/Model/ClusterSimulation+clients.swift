@@ -24,8 +24,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Whether the client's node and all other running nodes have known each other from `discoveryTime` before `since`
-    /// until now.
+    /// Whether the client's node and every other running node have known each other without interruption, starting
+    /// `discoveryTime` before `since`.
     private func isKnownToAll(_ client: VirtualClient, since: UInt64) -> Bool {
         guard let node = client.node else { return false }
         let begin = since - min(since, Self.discoveryTime)

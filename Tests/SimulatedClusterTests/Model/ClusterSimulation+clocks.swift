@@ -18,7 +18,8 @@ extension ClusterSimulation {
         }
     }
 
-    /// Half of all messages expire, long after the simulation has ended. None expires in `pair`, which runs for weeks.
+    /// Returns an expiry interval for every second message, long enough to outlast the run. Messages in the `pair`
+    /// profile get none, because it simulates weeks.
     func expiry(ofMessage number: Int) -> UInt32? {
         number.isMultiple(of: 2) && self.pair == nil ? Self.expirySeconds : nil
     }

@@ -68,7 +68,8 @@ final class ClusterSimulation: @unchecked Sendable {
     var isBusy = true
     /// Whether disconnected clients have stopped reconnecting.
     private(set) var isEnding = false
-    /// The last time at which all links had been up for a while, and the start of their current period of being up.
+    /// `fullyLinkedAt` is the last time at which all links had been up for a while. `fullyLinkedSince` is the time
+    /// since which they have all been up, or nil while one is down.
     var fullyLinkedAt: UInt64 = 0
     var fullyLinkedSince: UInt64?
     /// When the workload began.
@@ -88,12 +89,13 @@ final class ClusterSimulation: @unchecked Sendable {
     var isSurvey = false
     var findings: [Finding] = []
     var tally = Tally()
-    /// Since when each offline member's first job could have gone to a connected member.
+    /// For each offline share group member, the time since which its first job could have gone to a connected member.
     var waitingJobs: [String: UInt64] = [:]
     /// A script's own assertions, run together with the general ones.
     var finalCheck: (() -> Void)?
 
-    /// Whether all wall clocks are correct. Wrong clocks can excuse a stale will, so some runs do without them.
+    /// Whether all wall clocks are correct. A wrong clock can excuse a stale will, so some runs use only correct
+    /// clocks.
     var hasAccurateClocks: Bool {
         self.script?.needsAccurateClocks ?? self.pair?.hasAccurateClocks ?? [2, 5].contains(Int(self.seed % 7))
     }

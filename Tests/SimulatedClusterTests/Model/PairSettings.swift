@@ -30,7 +30,8 @@ struct PairSettings {
         self.withoutReplica = pick(.degrade, .degrade, .degrade, .degrade, .wait, .reject)
         self.hasAccurateClocks = pick(true, true, false)
         self.spillsEarly = pick(true, false)
-        // Alternating ensures that even the few seeds of the default tier cover both cases.
+        // The write delay alternates with the seed, so that even the few seeds of the default tier run with and without
+        // it.
         self.delaysWrites = !seed.isMultiple(of: 2)
         self.faultCount = TestEnvironment.scaled(4, full: 24)
     }

@@ -48,7 +48,8 @@ final class VirtualClient {
     private var outgoing: [Outgoing] = []
     /// The payloads of received QoS 2 messages that await PUBREL, by packet identifier.
     private(set) var unreleased: [UInt16: ByteBuffer] = [:]
-    /// The identifiers whose PUBREL came on this connection, and on earlier ones. A node may have missed their PUBCOMP.
+    /// The packet identifiers whose PUBREL arrived on this connection (`now`) or on an earlier one (`earlier`). A node
+    /// may have missed the PUBCOMP for any of them.
     private var released: (now: Set<UInt16>, earlier: Set<UInt16>) = ([], [])
     /// The identifiers of QoS 2 messages that a node has sent to the client, or has stored while it was connected.
     var possiblySent: Set<UInt16> = []

@@ -21,7 +21,7 @@ final class VirtualMembership {
     private(set) var farewells: [LeaveNotice] = []
     /// Records each time that a node found another one, for the first time or again.
     private var reunions: [LeaveNotice] = []
-    /// The nodes that learn that a process has left gracefully, by its boot epoch.
+    /// For each boot epoch, the nodes that learn that the process with that epoch has left gracefully.
     private var leaveWitnesses: [UInt64: Set<Int>] = [:]
 
     /// If true, a network partition only delays traffic, and no node is declared dead because of it.

@@ -288,7 +288,7 @@ final class VirtualNetwork {
     private final class Flag {
         private var isSet = false
 
-        /// - Returns: whether it was not set before.
+        /// Sets the flag, and returns true if it was not already set.
         func set() -> Bool {
             defer { self.isSet = true }
             return !self.isSet
@@ -382,7 +382,8 @@ final class VirtualNetwork {
         try SocketAddress(ipAddress: "127.0.0.\(index + 1)", port: port)
     }
 
-    /// Maps a host number to the index of the node that uses its address, where the two may differ.
+    /// Maps the host number in an IP address to the index of the node that uses the address. A missing entry means that
+    /// the host number is the index.
     var addressNodes: [Int: Int] = [:]
 
     private func site(of address: SocketAddress) -> VirtualSite? {

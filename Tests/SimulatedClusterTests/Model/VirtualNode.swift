@@ -33,7 +33,7 @@ final class VirtualNode: @unchecked Sendable {
     private(set) lazy var drive = VirtualDrive(of: self)
     /// Whether the process accepts clients.
     var isServing = false
-    /// This flag and `hasLeft` mark the last two stages of a graceful stop.
+    /// The last two stages of a graceful stop set `isClosingLinks` and `hasLeft`.
     var isClosingLinks = false
     var hasLeft = false
     /// The tags that gossip reports to other nodes.
@@ -43,7 +43,7 @@ final class VirtualNode: @unchecked Sendable {
     unowned let simulation: ClusterSimulation
     let clock: VirtualClock
     private(set) var process: Process?
-    /// The number of link jobs that ended processes gave to other loops.
+    /// The number of link jobs that this node's earlier processes offloaded to other loops.
     private(set) var offloadedCount: UInt64 = 0
     /// Set while a new process reads its storage, before it joins the cluster.
     private(set) var start: (loop: VirtualLoop, executor: VirtualExecutor)?
@@ -123,8 +123,8 @@ final class VirtualNode: @unchecked Sendable {
         self.start = (loop, executor)
         Task(executorPreference: executor) {
             do {
-                // The boot epoch comes from the wall clock. Adjusting the clock, rather than the epoch, keeps the epoch
-                // equal to the stored one.
+                // The boot epoch comes from the wall clock, and must be unique in the run. On a collision, advance the
+                // clock rather than the epoch, so that the epoch stays equal to the one that the broker stores.
                 while !self.claimEpoch(self.clock.milliseconds) { self.clock.skipMillisecond() }
                 let broker = try await self.makeBroker(loop, executor)
                 // At this point a real data directory gets its ID, and so stops being an unused backup.

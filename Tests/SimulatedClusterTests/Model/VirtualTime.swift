@@ -7,7 +7,8 @@ final class VirtualTime {
     /// A scheduled event.
     final class Plan: @unchecked Sendable {
         fileprivate var time: UInt64
-        /// The time without its loop's lag, so that a lagging loop still runs timers in order.
+        /// The time for which the event was scheduled, before its loop's lag was added. It keeps the timers of a
+        /// lagging loop in order.
         fileprivate var deadline: UInt64
         fileprivate let number: UInt64
         fileprivate let loop: VirtualLoop?
@@ -36,7 +37,8 @@ final class VirtualTime {
         }
 
         fileprivate func precedes(_ other: Plan) -> Bool {
-            // Without the optimizer a comparison of tuples looks up their type each time.
+            // The fields are compared one by one, because a debug build looks up the type of a tuple for each
+            // comparison.
             guard self.time == other.time else { return self.time < other.time }
             return self.deadline == other.deadline ? self.number < other.number : self.deadline < other.deadline
         }
@@ -108,7 +110,8 @@ final class VirtualTime {
         self.now = max(self.now, end)
     }
 
-    /// Advances the clock without running anything. The events of that period follow at its end, in their order.
+    /// Advances the clock without running anything. Events that fall due meanwhile run afterwards, in their original
+    /// order.
     func skip(nanoseconds: UInt64) {
         self.now += nanoseconds
         for plan in exchange(&self.plans, with: []) where plan.body != nil {
@@ -167,7 +170,7 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
     private let first: VirtualLoop?
     private var hasEnded = false
     private var ownPause: UInt64 = 0
-    /// Nil unless this is one of several shards.
+    /// The loop's scheduling lag; nil if its process has only one shard.
     var lag: LoopLag?
     var afterEvent: (() -> Void)?
     /// Tasks from other shards that never ran. They may hold promises, and NIO traps if one is freed unfulfilled.

@@ -61,7 +61,8 @@ extension ClusterSimulation {
         self.wait("the failed nodes accept clients", milliseconds: 20_000) { failed.allSatisfy(\.isServing) }
     }
 
-    /// The node and the nodes with its replicas, truncated so that at least one running node is left out.
+    /// Returns `node` followed by the nodes that hold its in-sync replicas. The list is cut short so that it never
+    /// includes every running node.
     private func withReplicas(_ node: VirtualNode) -> [VirtualNode] {
         let names = node.process?.links.replication?.inSync.map(\.name) ?? []
         return Array(([node] + self.living.filter { names.contains($0.name) }).prefix(self.living.count - 1))

@@ -69,7 +69,8 @@ extension ClusterSimulation {
         let historian = self.addClient(isPersistent: true)
         historian.version = .v311
         self.wishes[historian.index] = [(Self.floodTopic, .atLeastOnce)]
-        // The worker's jobs wait together with the archive's messages, on a topic that also has a retained value.
+        // The share group member `worker` and the ordinary subscriber `archive` queue messages from the same topic,
+        // which also has a retained value.
         let (worker, archive) = (self.addClient(isPersistent: true), self.addClient(isPersistent: true))
         self.wishes[worker.index] = [("$share/k/\(Self.mixedTopic)", .atLeastOnce)]
         self.wishes[archive.index] = [(Self.mixedTopic, .exactlyOnce), (Self.settingTopic, .atLeastOnce)]

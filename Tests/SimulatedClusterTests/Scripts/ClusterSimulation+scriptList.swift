@@ -204,7 +204,7 @@ extension ClusterSimulation {
         case willAfterFalseWill
         /// The copy of a session ends during a network partition, and the original continues.
         case returnAfterEndedCopy
-        /// A client discards its session while that is still in a promoted replica.
+        /// A client discards its session while the session is still in a promoted replica.
         case cleanStartBeforeAdoption
         /// An adopted session is adopted again while its node is frozen.
         case twoProvisionalCopies

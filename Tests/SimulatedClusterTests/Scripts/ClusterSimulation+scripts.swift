@@ -149,8 +149,8 @@ extension ClusterSimulation {
         self.wait("the first node has a backup", stepMilliseconds: 1) {
             self.replicaNode(of: primary) != nil && second.process?.hub.isInSync == true
         }
-        // A real node takes time to promote a replica. If it is alone by then and has not started replication, its
-        // clients do not wait.
+        // Replication must have started by now. A real node takes time to promote a replica, and if it is alone by then
+        // and has not started replication, its clients do not wait for the promotion.
         if second.process?.failover.hasReplicas(primary.name) != true {
             self.reportViolation("the backup has not begun with copies")
         }
@@ -162,7 +162,8 @@ extension ClusterSimulation {
     private func loseBatch(_ roles: Roles) {
         self.join(roles.primary, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.primary, isPersistent: false)
-        // Verifying the replica would repair it. One table is verified each second, so the seed decides which is next.
+        // The periodic comparison would repair the replica. It covers one table each second, so a random wait varies
+        // the table that is compared next.
         self.time.run(until: self.time.now + self.random(0...6_000))
         self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.send(3, by: publisher)

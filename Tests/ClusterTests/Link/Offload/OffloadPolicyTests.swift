@@ -56,7 +56,7 @@ struct OffloadPolicyTests {
         #expect(later.filter { $0 != 0 } == [2])
     }
 
-    @Test("parallel matching pauses for longer after each stale result, up to a limit, and resumes after a current one")
+    @Test("parallel matching backs off further after each stale result, up to a limit, until a result is up to date")
     func backoff() {
         var backoff = MatchBackoff()
         func skips(isCurrent: Bool) -> Int {

@@ -222,7 +222,7 @@ struct RelayTests {
         try await self.publish(10..<20, at: partition)
         #expect(try await partition.b.wait { seen, _ in seen.messages == 20 })
         #expect(try await partition.b.seen().numbers.map(\.number) == Array(0..<20))
-        // a itself reaches b only through the other node, so it refuses to be a relay to b.
+        // Node a can reach b only through a relay, so a refuses to act as a relay to b.
         let call = RelayRequest(origin: other, originEpoch: 1, target: "b", targetEpoch: 1)
         #expect(try await Self.response(of: partition.a, to: call) == [.relayResponse(.noLink)])
         try await partition.stop()

@@ -332,8 +332,9 @@ struct LinkShellTests {
         let all = Array(UInt64(0)..<600)
         #expect(try await a.wait { seen, _ in seen.retained == all })
         #expect(try await b.wait { seen, _ in seen.retained == all })
-        // Each node had about a hundred parts to send, and let other tasks of its loop run in between. The limit is
-        // above one because, on a busy machine, the next part may be due before the task that counts turns.
+        // Each node had about a hundred parts to send, and must have let other tasks of its loop run between them. A
+        // few parts per turn are allowed because, on a busy machine, the next part may be due before the task that
+        // counts the turns.
         for node in [a, b] { #expect(try await node.seen().partsInTurnMax < 5) }
         try await a.stop()
         try await b.stop()

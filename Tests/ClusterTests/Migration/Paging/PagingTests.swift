@@ -148,7 +148,7 @@ struct PagingTests {
             Int.random(in: milliseconds, using: &random)
         }
         #expect(bytes > 16_000)
-        // When the other work ends, the pages do not grow to fill all the time that it took.
+        // When the other work ends, the pages must not grow so large that they recreate the delay.
         #expect(self.meanPageBytes(&window, bytesPerMillisecond: 1_000) { 10 } < 400_000)
     }
 

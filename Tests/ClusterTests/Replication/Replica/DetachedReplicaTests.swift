@@ -18,7 +18,8 @@ struct DetachedReplicaTests {
         let replica = try await StoredReplica(head, in: "\(root)/a/\(epoch)-1")
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
         let will = Stored.Will(session: 1, record: [0, 0, 1, 0x74], expirySeconds: nil, delaySeconds: 0, dueAt: 0)
-        // Only a broker writes its clock, whereas provisional marks are replicated.
+        // A stored clock shows that the replica was promoted, because only a running broker writes one. A provisional
+        // mark shows no such thing, because it is replicated.
         let setting = Stored.Setting(name: wasPromoted ? "clock" : "provisional/1", value: "1")
         let changes: [StorageChange] = [
             .put(.setting(head.setting)), .put(.setting(setting)), .put(.session(session)), .put(.will(will)),
@@ -46,7 +47,7 @@ struct DetachedReplicaTests {
     }
 
     @Test(
-        "at startup, a replica from a later boot epoch supersedes an earlier one, unless that was promoted",
+        "at startup, a replica from an earlier boot epoch is superseded by a later one unless it was promoted",
         arguments: [false, true]
     )
     func group(wasPromoted: Bool) async throws {

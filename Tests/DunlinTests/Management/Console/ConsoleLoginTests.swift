@@ -26,7 +26,7 @@ struct ConsoleLoginTests {
 
     @Test("two nodes agree on a console login after one exchange, and a logout on either node wins", arguments: 0..<9)
     func exchange(states: Int) {
-        // On each node the login is unknown, current or ended.
+        // `states` encodes the login's state on each of the two nodes: 0 is unknown, 1 is open and 2 is closed.
         let kinds = [states / 3, states % 3]
         var nodes = kinds.map { kind in
             var sessions = ConsoleSessions()

@@ -50,7 +50,7 @@ struct BridgeMonitoringTests {
         #expect(survey.list.text.contains("session delete '$bridge/hq'"))
     }
 
-    @Test("node check reports different and missing bridge settings, including on earlier releases")
+    @Test("node check reports a bridge that differs or is missing on a node, even a node of an earlier release")
     func differences() async throws {
         let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest().encodedLine())
         let survey = try self.survey(

@@ -49,7 +49,7 @@ private struct PullReplica {
 }
 
 @Suite struct DirectoryPullTests {
-    @Test("a pull with no change or a single change takes one request")
+    @Test("pulling a peer's user directory takes one request if it has no change or a single change")
     func anIdleExchangeAndASingleChangeEachTakeOneRequest() throws {
         var (source, target) = (PullReplica(1), PullReplica(2))
         for number in 0..<50 { try source.set("r\(number)") }
@@ -61,7 +61,7 @@ private struct PullReplica {
         #expect(target.directory.digest == source.directory.digest)
     }
 
-    @Test("changes made during a paged pull are included in it")
+    @Test("a paged pull of the user directory includes the changes that are made during the pull")
     func changesDuringAPagedPullAreIncluded() throws {
         var (source, target) = (PullReplica(1), PullReplica(2))
         for number in 0..<50 { try source.set("r\(number)") }
@@ -72,7 +72,7 @@ private struct PullReplica {
         #expect(target.directory.digest == source.directory.digest)
     }
 
-    @Test("a journal position from another process is ignored")
+    @Test("a pull of the user directory ignores a journal position that came from another process")
     func aPositionFromAnotherProcessIsIgnored() throws {
         var (source, restored, target) = (PullReplica(1), PullReplica(2), PullReplica(3))
         try source.set("a")
@@ -82,7 +82,10 @@ private struct PullReplica {
         #expect(target.directory.roleCount == 2)
     }
 
-    @Test("pulls converge despite journal overflow and oversized records", arguments: 1...5 as ClosedRange<UInt64>)
+    @Test(
+        "pulls of the user directory converge despite journal overflow and oversized records",
+        arguments: 1...5 as ClosedRange<UInt64>
+    )
     func pullsConvergeDespiteJournalOverflowAndOversizedRecords(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         var (left, right) = (PullReplica(seed + 100), PullReplica(seed + 200))
@@ -100,7 +103,7 @@ private struct PullReplica {
         }
     }
 
-    @Test("a response with invalid digests or records is rejected")
+    @Test("a user directory response with invalid digests or records is rejected")
     func invalidResponsesAreRejected() {
         let position = DirectorySyncRequest.Position(process: 1, sequence: 1)
         let responses: [DirectorySyncRequest.Response] = [
@@ -112,7 +115,7 @@ private struct PullReplica {
         }
     }
 
-    @Test("a full response fits on a link even if its base64 contains many slashes")
+    @Test("a full user directory response fits on a link even if its base64 contains many slashes")
     func aFullResponseFitsOnALinkDespiteSlashes() throws {
         var source = PullReplica(1)
         let start = source.journal.position
@@ -127,7 +130,7 @@ private struct PullReplica {
         }
     }
 
-    @Test("the list of pending nodes combines the member lists of all nodes")
+    @Test("the nodes that have yet to confirm a user directory change are found from the member lists of all nodes")
     func pendingCombinesTheMemberListsOfAllNodes() {
         let local = DirectoryMembers(
             reachable: ["peer", "returned"],

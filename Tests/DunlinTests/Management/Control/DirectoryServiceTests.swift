@@ -115,7 +115,7 @@ extension DirectoryService {
 }
 
 @Suite struct DirectoryServiceTests {
-    @Test("a confirmed change is stored and enforced on every node")
+    @Test("a confirmed change to the user directory is stored and enforced on every node")
     func confirmedChangesAreStoredAndEnforcedEverywhere() async {
         await ServiceNetwork.run { network in
             let names = ["a", "b", "c"]
@@ -137,7 +137,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("members that cannot confirm a change are pending, and the live ones are reported as differing")
+    @Test("members that cannot confirm a user directory change are listed as pending, and live ones also as differing")
     func membersThatCannotConfirmArePendingAndReported() async {
         await ServiceNetwork.run { network in
             let service = network.add("a")
@@ -150,7 +150,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a node that does not use the directory reports no differences")
+    @Test("a node that does not use the user directory reports no differences from its peers' directories")
     func anUnusedDirectoryCausesNoFindings() async {
         await ServiceNetwork.run { network in
             network.update { $0.old = ["old"] }
@@ -158,7 +158,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a frozen peer does not delay a change on the other nodes")
+    @Test("a frozen peer does not delay a user directory change on the other nodes")
     func aFrozenPeerDoesNotDelayTheOthers() async {
         await ServiceNetwork.run { network in
             let services = ["a", "b", "c"].map { network.add($0) }
@@ -171,7 +171,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a change that cannot be stored is enforced anyway, and the write is retried")
+    @Test("a user directory change that cannot be stored is enforced anyway, and the write is retried")
     func aFailedWriteIsEnforcedAndRetried() async {
         await ServiceNetwork.run { network in
             network.update { $0.fullDisks = ["a"] }
@@ -182,7 +182,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a node that joins later catches up at startup or by a periodic pull")
+    @Test("a node that joins later gets the user directory at startup or by a periodic pull")
     func laterNodesCatchUpAtTheirStartOrPeriodically() async {
         await ServiceNetwork.run { network in
             await network.add("a").addUser("u")
@@ -196,7 +196,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a starting node retries until one pull succeeds")
+    @Test("a starting node retries until one pull of the user directory succeeds")
     func theStartRetriesUntilOnePullSucceeds() async {
         await ServiceNetwork.run { network in
             await network.add("a").addUser("u")
@@ -207,7 +207,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a starting node stops waiting for a peer that dies during the pull")
+    @Test("a starting node stops waiting for a peer that dies while the user directory is pulled from it")
     func theStartDoesNotWaitForAPeerThatDiesDuringThePull() async {
         await ServiceNetwork.run { network in
             network.add("a")
@@ -220,7 +220,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a node without a directory starts even if a peer is frozen")
+    @Test("a node without a user directory starts even if a peer is frozen")
     func aNodeWithoutADirectoryStartsDespiteAFrozenPeer() async {
         await ServiceNetwork.run { network in
             network.add("a", users: false)
@@ -229,7 +229,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a dry run or a refused request changes nothing")
+    @Test("a dry run or a refused request leaves the user directory unchanged")
     func dryRunsAndRefusalsChangeNothing() async {
         await ServiceNetwork.run { network in
             let service = network.add("a")

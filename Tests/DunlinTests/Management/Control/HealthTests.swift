@@ -21,7 +21,10 @@ struct HealthTests {
         #expect(began.map(\.since) == ["11"])
     }
 
-    @Test("a flapping alert becomes a lasting one and ends after the flapping stops", arguments: [10, 100, 1_000])
+    @Test(
+        "an alert that keeps beginning and ending stays raised after a few times, until the flapping stops",
+        arguments: [10, 100, 1_000]
+    )
     func aFlappingAlertBecomesALastingOne(period: Int) {
         var tracker = AlertTracker(starts: [:], now: Self.at(0))
         var began = 0
@@ -42,7 +45,7 @@ struct HealthTests {
     }
 
     @Test(
-        "health is sent hourly if it is unchanged, and at a limited rate if it keeps changing",
+        "a node's health report is sent hourly if it is unchanged, and at a limited rate if it keeps changing",
         arguments: [(false, 24), (true, 317)]
     )
     func messagesInADay(isChanging: Bool, expected: Int) {

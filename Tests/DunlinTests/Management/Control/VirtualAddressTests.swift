@@ -36,7 +36,7 @@ struct AddressUpdateTests {
         partner.endpoints(now: self.start + .seconds(seconds)).map { Int($0.port) }.sorted()
     }
 
-    @Test("a partner receives all connections in pages and afterwards only changes")
+    @Test("a node sends its partner all connections to the virtual address in pages, and afterwards only changes")
     func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         for number in 1...1200 { feed.update(UInt64(number), to: client(UInt64(number)).endpoint) }
@@ -52,7 +52,7 @@ struct AddressUpdateTests {
     }
 
     @Test(
-        "a partner remembers a closed connection for 30 seconds, even if the update was lost",
+        "a node remembers its partner's closed connection for 30 seconds, even if the update about it was lost",
         arguments: [false, true]
     )
     func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
@@ -73,7 +73,7 @@ struct AddressUpdateTests {
 
 struct VirtualAddressTests {
     @Test(
-        "text that is not a plain IPv4 address is refused",
+        "a virtual address that is not a plain IPv4 address is refused",
         arguments: ["10.0.0", "10.0.0.256", "10.0.0.01", "10.0.0.+1", "10.0.0.1/24", "10.0.0.1.", "::1", ""]
     )
     func invalidAddressesAreRefused(text: String) {
@@ -81,7 +81,7 @@ struct VirtualAddressTests {
     }
 
     @Test(
-        "an alert is raised if the address has no holder or two holders, or keepalived is not running",
+        "an alert is raised if no node or both nodes hold the virtual address, or keepalived is not running",
         arguments: [
             ("a", ["b"], [], true, []), ("a", [], [], true, ["address_unavailable"]), ("a", [], ["b"], true, []),
             ("a", ["a", "b"], [], true, ["address_conflict"]), ("c", ["b", "c"], [], true, []),
@@ -99,7 +99,7 @@ struct VirtualAddressTests {
         #expect(section.alerts(of: node, partners: ["b"]).map(\.kind) == kinds)
     }
 
-    @Test("a switchover report matches clients by identifier and then by address")
+    @Test("a switchover report recognizes returning clients by client ID, and otherwise by IP address")
     func aReportMatchesClientsByIDAndThenByAddress() {
         let before = [
             client(1, id: "fixed", subscriptions: 1), client(2, id: "old-publisher"),
