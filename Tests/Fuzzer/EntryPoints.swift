@@ -1,5 +1,5 @@
-// The functions that libFuzzer calls. `scripts/fuzz` compiles this file, because SwiftPM does not let an executable depend
-// on test modules.
+// The functions that libFuzzer calls. `scripts/fuzz` compiles this file, because SwiftPM does not let an executable
+// depend on test modules.
 
 import TestSupport
 

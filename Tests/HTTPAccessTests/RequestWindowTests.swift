@@ -6,8 +6,8 @@ import Testing
 struct RequestWindowTests {
     private let start = ContinuousClock.now
 
-    /// Simulates a minute in steps of 10 ms, with five times the load that the service can handle. Clients give up after
-    /// ten seconds, and the service completes every request that it has received.
+    /// Simulates a minute in steps of 10 ms, with five times the load that the service can handle. Clients give up
+    /// after ten seconds, and the service completes every request that it has received.
     @Test(
         "an overloaded authentication service spends at least 80% of its capacity on clients that are still waiting",
         arguments: [(2, 20), (1, 30), (1, 100), (20, 200)]

@@ -7,7 +7,8 @@ import Testing
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// An input is read both as a stream of frames and as one frame without its length, which lets mutations resize the body.
+/// An input is read both as a stream of frames and as one frame without its length, which lets mutations resize the
+/// body.
 @Suite("Fuzz target for link frames")
 struct LinkFuzzTarget: FuzzTarget {
     @Test("the link frame fuzz target passes on its seeds and regression inputs")

@@ -5,7 +5,8 @@ import Testing
 struct CheckerTests {
     private static let second = FaultHistory.second
 
-    /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node 1.
+    /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node
+    /// 1.
     private func simulation(hasReplicas: Bool = true, qos: QoS = .exactlyOnce) throws -> ClusterSimulation {
         let script: ClusterSimulation.Script = hasReplicas ? .lostBatch : .willsAfterUnreplicatedRestart
         let simulation = try ClusterSimulation(seed: 2, profile: .all, script: script, shards: 1)

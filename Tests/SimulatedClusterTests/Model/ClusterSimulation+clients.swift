@@ -115,7 +115,8 @@ extension ClusterSimulation {
         self.log("\(client.name) has two sessions")
         // Drains also move sessions to nodes that their clients never visited, which the check below does not expect.
         guard !self.profile.isOperated else { return }
-        // A client without a persistent session is accepted even if a node that may have an earlier one is unresponsive.
+        // A client without a persistent session is accepted even if a node that may have an earlier one is
+        // unresponsive.
         let hasGivenUp = !client.isPersistent && self.ledger.clients[client.index].hasWaited
         guard !hasGivenUp || self.profile == .links else { return }
         if !self.hasLostNode(client), !self.isUnreachable(client, since: self.startedAt) {

@@ -225,7 +225,8 @@ extension ClusterSimulation {
         case migrationToReleasedMember
         /// A node restarts without its sessions, whose promoted replica the publisher's node cannot reach.
         case restartBesideUnseenPromotion
-        /// Without storage, the destination of a migration sends a QoS 2 message and dies before the source hears from it.
+        /// Without storage, the destination of a migration sends a QoS 2 message and dies before the source hears from
+        /// it.
         case rollbackWithoutStorage
         /// A restarted node has discarded its sessions, and loses its partner for 40 minutes before the partner has
         /// adopted them.
