@@ -55,8 +55,8 @@ extension Broker {
         )
     }
 
-    /// Checks the database, because a replica differs from it. If the fault is on this node, it must be found before
-    /// the replica is overwritten.
+    /// Checks this node's database for corruption, because a replica differs from it. If the database is at fault, the
+    /// corruption must be found before the replica is overwritten.
     package func onReplicaDiffers() {
         self.storage?.host.checkInBackground()
     }

@@ -115,7 +115,7 @@ extension BrokerStorage {
             guard let loading: Loading = sessions[receipt.session] else { return self.submit(.delete(value.key)) }
             loading.session.add(receipt)
             // Delete an unconfirmed receipt. Otherwise the next process would assume that all stored sessions have the
-            // message, even those that arrive later.
+            // receipt's message, even sessions that arrive after this start.
             if hadPeers, promotion == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
                 self.submit(.delete(value.key))
             }
@@ -158,8 +158,8 @@ extension BrokerStorage {
                 marks[ProvisionalSession.settingName(ofSession: number)] = nil
                 continue
             }
-            // A residual queue's messages are not inherited, because neither the client nor the original session has
-            // had them.
+            // A residual queue's messages do not count as inherited, because neither the client nor the original
+            // session has received them.
             let known: SessionQueue = loading.isResidualQueue ? SessionQueue() : session.state.queue
             if !loading.wasProvisional || loading.isResidualQueue {
                 // A replica that was promoted before has also queued messages that its primary never had.
@@ -321,10 +321,10 @@ extension BrokerStorage {
 
     /// Loads messages into their sessions' queues, and counts those that stay in the tails.
     ///
-    /// The writer deletes deliveries without a session in the background. It needs them to find their messages, so
-    /// sessions that end during loading must not be removed with `deleteSession`.
+    /// The writer deletes deliveries without a session in the background. It needs those delivery rows to find their
+    /// messages, so sessions that end during loading must not be removed with `deleteSession`.
     ///
-    /// - Returns: the highest message number, and the highest session number of such a delivery.
+    /// - Returns: the highest message number, and the highest session number of a delivery without a session.
     private func readMessages(into sessions: [UInt64: Loading]) async throws -> (last: UInt64, lastOrphan: UInt64) {
         var last: UInt64 = 0
         var counts: MessageCounts = MessageCounts()
@@ -364,7 +364,7 @@ extension BrokerStorage {
             last = max(last, tail.messages.last ?? 0)
             sessions[session]?.session.addToTail(tail)
         }
-        // Messages before one that the client has received must have been sent too.
+        // If the client has received a message, the messages before it in the queue must have been sent too.
         for (number, loading) in sessions {
             if let identifiers: StoredIdentifiers = loading.session.finishQueue() {
                 self.submit(.put(.setting(identifiers.setting(ofSession: number))))

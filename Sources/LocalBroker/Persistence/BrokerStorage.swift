@@ -226,8 +226,8 @@ struct BrokerStorage: Sendable {
         self.peerPositions = positions
         self.temporaryBans = temporaryBans
         self.knownMembers = knownMembers
-        // A repaired database may have lost the sessions that it had adopted, so their failed primary must not discard
-        // them.
+        // A repaired database may have lost the sessions that this node had adopted. The member records are dropped, so
+        // that the failed primary is not told to discard its own copies.
         if isIncomplete { membership.records = nil }
         self.membership = membership
         if let announced: UInt64 = membership.renumbering?.announced {
@@ -486,8 +486,8 @@ struct BrokerStorage: Sendable {
 /// Records which process last loaded the stored sessions. A process that exits early in its start never loads them.
 private struct SessionsUse {
     var last: UInt64
-    /// The boot epoch of the last process that wrote this record. A later process can only have run an earlier release,
-    /// which always loads the sessions.
+    /// The boot epoch of the last process that wrote this record. If a later process did not update the record, it ran
+    /// an earlier release, which always loads the sessions.
     var latest: UInt64
 
     init(last: UInt64, latest: UInt64) {

@@ -16,7 +16,7 @@ struct CommitWindow: Sendable {
 
     private var measurementStart: NIODeadline = .distantPast
     private var measuredCommits: Int64 = 0
-    /// Submissions since the last commit for which acknowledgements wait.
+    /// The number of submissions since the last commit that have acknowledgements waiting for them.
     private var arrivals: Int = 0
     /// Positive while commits are spaced.
     private var credit: Int = 0

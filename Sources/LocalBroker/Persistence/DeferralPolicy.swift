@@ -4,8 +4,8 @@ import NIOCore
 struct DeferralPolicy: Sendable {
     /// The longest round trip for which deliveries are deferred. It is below the longest deferral, to allow for jitter.
     static var roundTripMax: TimeAmount { .milliseconds(18) }
-    /// Subscribers with at most this round trip are deferred even while a publisher is waiting, because a write would
-    /// hardly be faster.
+    /// Deliveries to subscribers with at most this round trip are deferred even while a publisher is waiting, because a
+    /// write would hardly be faster.
     static var nearbyRoundTrip: TimeAmount { .milliseconds(1) }
     private static var jitter: TimeAmount { .milliseconds(4) }
     /// A round trip affects the allowance for one to two periods.

@@ -24,8 +24,8 @@ struct DeferredDeliveries<Waiter> {
     /// Each deferred delivery extends the wait by about the time that it takes to store and replicate it.
     static var delayOfEach: TimeAmount { .microseconds(10) }
     static var delayMax: TimeAmount { .milliseconds(20) }
-    /// After this many timely acknowledgements, the timer is set for `delayMax`, and other ticks notice late
-    /// deliveries. The timer would otherwise wake the loop needlessly every few messages.
+    /// After this many timely acknowledgements, the timer is set for `delayMax`, and late deliveries are detected at
+    /// the end of ticks that run anyway. The timer would otherwise wake the loop needlessly every few messages.
     static var steadyCount: Int { 16 }
     static var bytesMax: Int { 4 << 20 }
     /// The most deliveries of one message that are deferred, because they are searched linearly.

@@ -3,8 +3,8 @@ import NIOCore
 /// Records the replication batch in which each QoS 2 packet identifier of a client last became free, as seen by a
 /// replica.
 ///
-/// If the primary fails, a client may retransmit a message. Anything that other nodes received with the same identifier
-/// before it became free was a different message.
+/// If the primary fails, a client may retransmit a message. A message that other nodes received with the same
+/// identifier before the identifier last became free is not the original of that retransmission.
 package struct FreedIdentifiers: Sendable {
     static let countMax = 65_536
     /// How many freed identifiers a session keeps after a failover.

@@ -9,8 +9,8 @@ package struct IsolationStart: Sendable, Equatable {
     let date: UInt64
     let clock: UInt64
 
-    /// Takes the earlier date and the earlier clock value separately. If the system clock has been set back, later
-    /// messages then still count as later.
+    /// Takes the earlier date and the earlier clock value separately, so that messages accepted during the isolation
+    /// still count as such if the system clock has been set back.
     package func earliest(_ other: IsolationStart) -> IsolationStart {
         IsolationStart(date: min(self.date, other.date), clock: min(self.clock, other.clock))
     }

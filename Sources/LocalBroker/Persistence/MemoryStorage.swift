@@ -12,8 +12,8 @@ public final class MemoryStorage: Storage {
         self.keepsRetained = true
     }
 
-    /// Creates an empty storage for a node that only needs one for replication. It omits retained messages, which the
-    /// other nodes already have.
+    /// Creates an empty storage for a node that needs storage only for replication. The storage omits retained
+    /// messages, which the other nodes already have.
     package static func forReplication() -> MemoryStorage { MemoryStorage(keepsRetained: false) }
 
     private init(keepsRetained: Bool) {

@@ -1,10 +1,10 @@
 /// The changes to write next. A value without IO.
 ///
-/// A later change replaces an earlier one with the same key. So a message that is delivered before it was written is
-/// never written. Its record is written for the first session that gets it, and deleted with the last.
+/// A later change replaces an earlier one with the same key, so a message that is delivered before it was written is
+/// never written. A message's record is written with its first delivery, and deleted with its last.
 ///
 /// Most new messages do not change before they are written. They are therefore only appended to the array `journal`,
-/// which is moved into the dictionary when a change may concern one of them.
+/// whose contents are moved into the dictionary `changes` when a later change may concern one of them.
 struct PendingChanges: Sendable {
     private struct Change: Sendable {
         /// Nil to delete the value.

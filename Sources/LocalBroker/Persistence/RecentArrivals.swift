@@ -4,8 +4,9 @@ import Synchronization
 /// Numbers the stored messages of sessions that arrive from other nodes. A value without IO or clock.
 ///
 /// Sessions migrate separately, each with a copy of its messages. Giving the copies the same number makes the storage
-/// hold them once. Numbers must increase within a queue, so a message that earlier sessions did not have takes one
-/// between theirs: the low six bits of a number are its shard, and the values that no shard uses are free.
+/// hold the message once. Numbers must increase within a queue, so a message that earlier sessions did not have needs a
+/// number between those already assigned. Such numbers exist because the low six bits of a number are its shard, and
+/// the values that no shard uses are free.
 struct RecentArrivals: Sendable {
     /// Identifies a record. It has 128 bits and a key that is secret to the process, so collisions cannot be provoked.
     struct Digest: Hashable, Sendable {
@@ -111,8 +112,9 @@ struct RecentArrivals: Sendable {
 extension Shard {
     /// A number for a message that has arrived with a session.
     ///
-    /// Use it only for a session that got its stored number on arrival. Any other session may still have rows that were
-    /// removed from its queue, and whose numbers must stay below those of new messages.
+    /// Use this method only for a session that got its stored number on arrival. Any other session may still have rows
+    /// for messages that were removed from its queue, and the numbers of those rows must stay below those of new
+    /// messages.
     func numberArrival(_ record: UnsafeRawBufferPointer, behind last: UInt64) -> UInt64 {
         let (number, isFirst) = self.shared.recentArrivals.withLock { arrivals in
             let isFirst = arrivals.isEmpty

@@ -6,8 +6,8 @@ import DunlinStorage
 /// The node starts with the copy, and the usual merges then pass its data to the other members.
 struct RecentData {
     private static let pageCount: Int = 256
-    /// The settings that are copied. Merging users cannot revive old versions of them, and the rows of sessions that
-    /// are not copied are deleted during loading.
+    /// The prefixes of the settings that are copied. Copying all of them is safe: a merge cannot revive an old version
+    /// of a user, and loading deletes the rows of sessions that were not copied.
     private static let settingPrefixes: [String] = [
         DirectoryKey.settingPrefix, StoredClock.settingName, ReplicatedSettings.history, ReplicatedSettings.fingerprint,
         ReplicatedSettings.owedRelease,

@@ -152,8 +152,9 @@ struct BatchPosition {
         Stored.Setting(name: Self.settingName, value: "\(self.bootEpoch) \(self.number) \(self.acknowledged)")
     }
 
-    /// The number from which a new process continues. If the last process assigned none, it may have made changes
-    /// without replication, as earlier releases do. A number is then skipped, so that no replica counts as complete.
+    /// The batch number from which a new process continues. If the last process assigned no batch number, it may have
+    /// made changes without replication, as earlier releases do. A number is then skipped, so that no replica counts as
+    /// complete.
     func last(after bootEpoch: UInt64) -> UInt64 {
         bootEpoch == self.bootEpoch ? self.number : self.number + 1
     }

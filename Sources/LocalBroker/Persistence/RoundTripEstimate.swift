@@ -2,8 +2,8 @@ import NIOCore
 
 /// How long a subscriber takes to acknowledge a QoS 1 message. A value without IO or clock.
 ///
-/// One delivery at a time is measured, whether it is deferred or not. All others cost a comparison when they are sent
-/// and another when they are acknowledged.
+/// One delivery at a time is measured, whether it is deferred or not. Every other delivery costs only one comparison
+/// when it is sent, and another when it is acknowledged.
 struct RoundTripEstimate: Sendable {
     /// The shortest time between two samples. A sample that is still open when the next one begins counts as slow.
     static var interval: TimeAmount { .milliseconds(20) }

@@ -2,7 +2,7 @@ import Synchronization
 
 /// Queues durable transactions that the storage writer commits between its batches.
 ///
-/// They wait for neither the write delay nor replicas. The caller must repeat a failed one.
+/// These transactions wait for neither the write delay nor replicas. The caller must repeat a failed transaction.
 final class SeparateWrites: Sendable {
     struct Request: Sendable {
         var changes: [StorageChange]

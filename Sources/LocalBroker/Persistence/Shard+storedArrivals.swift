@@ -2,8 +2,8 @@ import Protocol
 
 /// Stores the state of a session that has arrived from another shard or node.
 extension Shard {
-    /// Stores the messages that were queued for a session while it was arriving. QoS 2 messages are sent only after
-    /// that.
+    /// Stores the messages that were queued for a session while it was arriving. Those with QoS 2 are sent only once
+    /// they are stored.
     func storeEarly(_ session: Session) {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.update(session)

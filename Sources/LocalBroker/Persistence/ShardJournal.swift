@@ -13,7 +13,7 @@ import Protocol
 /// - A *group* (`StorageGroup`) ties submissions of several shards into one transaction.
 ///
 /// The invariant is that a promise is fulfilled as `stored` only when each delivery of its tick has been stored, or
-/// acknowledged by its subscriber. While replicas are awaited, stored includes replicated.
+/// acknowledged by its subscriber. While replicas are awaited, a delivery counts as stored only once it is replicated.
 ///
 /// ```text
 /// shard                                      storage writer                        replicas
@@ -31,7 +31,7 @@ import Protocol
 /// A QoS 1 delivery to a subscriber with a short round trip is *deferred*: it stays in `DeferredDeliveries` for up to
 /// 20 ms. If the subscriber acknowledges it in time, nothing is written, and `Shard.acknowledgeDelivered` fulfills the
 /// promise. An *ordered* change, one that is added with `Shard.store`, must not overtake these deliveries, so it ends
-/// all deferrals. So does a read.
+/// all deferrals. A read also ends all deferrals.
 ///
 /// ## Atomicity
 ///
@@ -69,9 +69,9 @@ struct ShardJournal {
     fileprivate var hasUndeferred: Bool = false
     /// The last ticket that every deferred promise must wait for.
     fileprivate var barrier: UInt64 = 0
-    /// Link positions, one for each peer, up to which every delivery is finished or submitted. They can wait for
-    /// another write, because a peer does not resend acknowledged messages, and a restarted node lets it resume at a
-    /// later position.
+    /// Link positions, one for each peer, up to which every delivery is finished or submitted. Storing them can wait
+    /// for another write, because a peer does not resend acknowledged messages, and a restarted node lets the peer
+    /// resume at a position later than the stored one.
     fileprivate var positions: [PeerPosition] = []
     fileprivate var isPositionTimerArmed: Bool = false
     /// Promises of earlier ticks whose deliveries are not deferred any more.
@@ -259,8 +259,8 @@ extension Shard {
         return promise
     }
 
-    /// Calls `body` after one attempt to store everything so far, even a failed one, so that a broken disk cannot block
-    /// the caller.
+    /// Calls `body` after one attempt to store all changes so far, even if the attempt fails, so that a broken disk
+    /// cannot block the caller.
     func afterStorage(ifNeeded isNeeded: Bool, _ body: @escaping () -> Void) {
         guard isNeeded else { return body() }
         self.skipWriteDelay()
@@ -299,8 +299,8 @@ extension Shard {
         storage.submit(self.journal.takeSubmission(shard: self.index), from: self.index)
     }
 
-    /// Stores the link positions soon. This bounds how much a peer resends after a crash here, if its link
-    /// acknowledgements were lost.
+    /// Stores the link positions soon. This bounds how much a peer resends after this node crashes, if the link
+    /// acknowledgements to that peer were lost.
     private func armPositionTimer() {
         self.journal.isPositionTimerArmed = true
         self.eventLoop.assumeIsolated().scheduleTask(in: WriteSchedule.lazyTime * 2) { [weak self] in
@@ -331,7 +331,8 @@ extension Shard {
         guard self.journal.mayDefer, !self.isStopping else { return self.journal.stopDeferring() }
         let promise: StoragePromise? = self.journal.takePromiseToDefer()
         let allowance: TimeAmount = self.journal.policy.allowance
-        // The messages have only just been written to their clients, however long the tick was.
+        // The deferral starts now, not at the beginning of the tick, because the messages have only just been written
+        // to their clients.
         self.journal.deferred.endTick(promise, allowance: allowance, now: self.eventLoop.now)
         self.journal.takeLate(now: self.now)
         guard !self.journal.isTimerArmed, let due = self.journal.deferred.timerDue else { return }
@@ -446,7 +447,8 @@ extension Shard {
     func storeLastDelivery(_ message: MessageView, of session: Session) {
         guard let entry = session.state.queue.last else { return }
         let delivery = Stored.Delivery(entry, session)
-        // A share group's message is not deferred. It may move to another member, and that must be stored atomically.
+        // A share group's message is not deferred, because it may move to another member, and the move must be stored
+        // atomically.
         if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false,
             !session.isQueuingUnacknowledged
         {
@@ -470,7 +472,7 @@ extension Shard {
         guard delivery.qos == QoS.atLeastOnce.rawValue else {
             return self.store(.enqueue(delivery, record: record))
         }
-        // After a crash, a session must not have a message without those before it.
+        // A delivery must not be stored before the session's earlier deliveries, or a crash could leave a gap.
         if self.journal.deferred.mayHold(session.state.lastDeferred) { self.journal.stopDeferring() }
         if session.isQueuingUnacknowledged, let bridge: BridgeSession = session.bridge {
             bridge.firstUnacknowledged = min(bridge.firstUnacknowledged, delivery.message)

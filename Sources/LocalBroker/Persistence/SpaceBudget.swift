@@ -4,7 +4,8 @@ struct SpaceBudget: Sendable {
     /// With this much credit, the volume is unlikely to fill up soon, and a measurement lasts longer.
     private static let ampleCredit: Int = 1 << 30
     private static let ampleLifetime: Duration = .milliseconds(900)
-    /// A message that can never fit must not mark storage as full indefinitely.
+    /// How long a refusal keeps storage marked as full. Without a limit, a message that can never fit would do so
+    /// indefinitely.
     private static let refusalLifetime: Duration = .seconds(60)
 
     /// Nil if space is not limited.

@@ -2,9 +2,9 @@ import NIOCore
 
 /// Holds new messages that do not fit on the disk, so that acknowledgements and deletions can commit without them.
 ///
-/// These are messages that could not be refused, mainly those from peers. They are released in order, together with the
-/// QoS 2 receipts and peer positions that record their arrival. A peer keeps its messages until then, so the limits of
-/// its link also bound the backlog.
+/// The backlog has only messages that could not be refused, mainly those from peers. They are released in order,
+/// together with the QoS 2 receipts and peer positions that record their arrival. A peer keeps its messages until they
+/// are released and stored, so the limits of its link also bound the backlog.
 struct StorageBacklog: Sendable {
     /// The postponed part of submissions that belong in one transaction.
     private struct Unit: Sendable {
@@ -156,7 +156,7 @@ struct StorageBacklog: Sendable {
         return rest
     }
 
-    /// Applies a change to the postponed entries. Returns true if it does not concern the database.
+    /// Applies a change to the postponed entries. Returns true if the change need not be written to the database too.
     private mutating func absorb(_ entry: JournalEntry) -> Bool {
         switch entry {
         case .delete(let key):

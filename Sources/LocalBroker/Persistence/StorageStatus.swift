@@ -3,7 +3,7 @@ package struct StorageStatus: Sendable, Equatable {
     /// The storage is full, or its health is not `working`.
     package var isFailing: Bool
     package var statistics: StorageStatistics
-    /// Nil unless the database was found corrupt at startup, or a hosted replica has been since.
+    /// Nil unless the database was found corrupt at startup, or a replica on this node has been found corrupt since.
     package var corruption: SQLiteStorage.Damage?
     package var health: StorageHealth
 }

@@ -22,8 +22,8 @@ import Synchronization
 /// Between two writes, the `StorageReader` serves reads. A read therefore sees the changes submitted before it.
 ///
 /// A failed write loses nothing. Its tickets are reported as not stored, and its changes are combined with newer ones
-/// and retried after `retryTime`, so a later success also covers them. They are given up only if the broker stops while
-/// writes still fail.
+/// and retried after `retryTime`, so a later success also covers them. The changes are discarded only if the broker
+/// stops while writes still fail.
 final class StorageWriter: Sendable {
     /// Identifies a submission whose result must be reported to its shard.
     struct Ticket: Sendable {
@@ -146,8 +146,8 @@ final class StorageWriter: Sendable {
         }
     }
 
-    /// Stores a setting of a data directory together with the next changes, without causing a write. It replaces the
-    /// previous one.
+    /// Stores a setting of a data directory together with the next changes, without causing a write. The setting
+    /// replaces any that an earlier call has left unwritten.
     func includeInNextWrite(_ setting: Stored.Setting) {
         if self.space != nil { self.includedSetting.withLock { $0 = setting } }
     }
@@ -283,8 +283,9 @@ final class StorageWriter: Sendable {
         return self.takeBatch(syncs: syncs, reads: reads)
     }
 
-    /// `Storage` promises that the call after a failure repeats the failed changes. A data directory does not rely on
-    /// that, so on a full disk a revocation can overtake failed messages, and a failed import does not block deletions.
+    /// Writes changes in a transaction of their own. The `Storage` protocol promises that the write after a failure
+    /// repeats the failed changes. A data directory does not rely on that promise, so on a full disk a revocation can
+    /// overtake failed messages, and a failed import does not block deletions.
     private func writeSeparately(_ changes: [StorageChange]) async -> Result<Void, any Error> {
         let repeatsFailures: Bool = self.space == nil
         if repeatsFailures, self.isFailing {
@@ -463,8 +464,8 @@ final class StorageWriter: Sendable {
     func setReplication(_ replication: any StorageReplication, after last: UInt64, bootEpoch: UInt64) -> UInt64 {
         defer { self.wake() }
         return self.state.withLock { state in
-            // Changes that are already written are in no batch. Skipping a number shows existing replicas that they
-            // lack them.
+            // Changes that are already written are in no batch. Skipping a batch number shows existing replicas that
+            // they lack those changes.
             let last = state.hasBegun ? last + 1 : last
             state.feed = ReplicationFeed(replication, after: last, bootEpoch: bootEpoch)
             self.cutBatch.store(max(1, last), ordering: .relaxed)

@@ -31,7 +31,8 @@ struct StoredMembership: Sendable {
         }
     }
 
-    /// The stored ID, or a new one. An ID belongs to a node name, so that cloned disks get different ones.
+    /// The data directory's stored ID, or a new one. An ID is valid only for one node name, so that nodes with cloned
+    /// disks get different IDs.
     func directoryID(for name: String) -> DataDirectoryID {
         func parse(_ value: String?) -> DataDirectoryID? {
             let fields: [Substring] = value?.split(separator: " ", maxSplits: 1) ?? []

@@ -6,7 +6,8 @@ struct WriteDelay: Sendable {
     /// The longest delay allowed. A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may
     /// use up 2 s of that.
     static let millisecondsMax = 2000
-    /// This many changes, or bytes, fill their pages, so waiting for more would save nothing.
+    /// The limits on the number and size of the waiting changes. At these limits the changes fill their disk pages, so
+    /// waiting for more would save nothing.
     static let countMax = 2000
     static let bytesMax = 1 << 20
 

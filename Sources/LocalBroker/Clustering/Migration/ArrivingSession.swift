@@ -26,7 +26,7 @@ package final class ArrivingSession {
         self.cutover.connectionSerial = self.shard.shared.wills.serial
     }
 
-    /// Another node has taken over the peer slot, and has not sent its marker yet.
+    /// Forgets the slot's marker, because another node has taken over the peer slot and has not sent its own yet.
     package func forgetMarker(from origin: PeerSlot) {
         self.cutover.forgetMarker(from: origin)
     }

@@ -56,8 +56,9 @@ extension Broker {
         }
     }
 
-    /// Ends an interrupted transfer, if there is one. The claim can then open another, unless the source has released
-    /// messages to a new session. In that case `finish` keeps the pages as an offline session and refuses the client.
+    /// Ends an interrupted transfer of pages, if there is one. The claim can then open another transfer, unless the
+    /// pages were for a new session and the source has already deleted some of their messages. In that case `finish`
+    /// keeps the pages as an offline session and refuses the client.
     package func dropPages(_ claim: SessionClaim) {
         self.withTarget(of: claim) { _, session in session?.sink?.drop() }
     }

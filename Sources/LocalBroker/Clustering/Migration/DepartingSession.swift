@@ -20,7 +20,7 @@ package final class DepartingSession {
         self.subscriptions = SessionImage.encode(session.state.subscriptions)
     }
 
-    /// The migration that brought the session here, if lagging peers may still have messages from before it.
+    /// The migration that brought the session here, if lagging peers may still have messages that predate it.
     package var earlierMigration: UInt64? { self.shard.shared.laggingPeers.migration(at: self.session.subscriberID) }
 
     /// Records the marker of a peer, or of this node (nil). The destination accepts that node's messages from now on.
@@ -29,12 +29,13 @@ package final class DepartingSession {
         self.cutover.connectionSerial = self.shard.shared.wills.serial
     }
 
-    /// Another node has taken over the peer slot, and has not sent its marker yet.
+    /// Forgets the slot's marker, because another node has taken over the peer slot and has not sent its own yet.
     package func forgetMarker(from origin: PeerSlot) {
         self.cutover.forgetMarker(from: origin)
     }
 
-    /// Encodes the session, once it has all messages from before the markers. Those sent in pages are omitted.
+    /// Encodes the session, once it has all messages from before the markers. Messages that were already sent in pages
+    /// are omitted.
     package func capture(_ done: @escaping (ByteBuffer) -> Void) {
         self.shard.delivery.afterFanOuts {
             self.cutover.isCaptured = true

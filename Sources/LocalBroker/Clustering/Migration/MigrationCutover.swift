@@ -35,8 +35,8 @@ final class MigrationCutover {
     var hasLeft = false
     /// The position of the `ConnectionLog` when the last marker arrived.
     var connectionSerial: UInt64 = .max
-    /// For each node, the last message in the fan-out queue when its marker came. Messages up to that one are older
-    /// than the marker.
+    /// For each node, the number of the last message that was in the fan-out queue when the node's marker arrived.
+    /// Messages up to that number are older than the marker.
     private var markers: [PeerSlot: UInt64] = [:]
 
     /// The peer slot that represents this node's own clients.

@@ -3,7 +3,8 @@ import Protocol
 
 /// Receives the pages of a claimed session's queue, and reports in order when each is stored and replicated.
 ///
-/// Owned by the event loop of the claiming shard. It is `Session.sink` until it is dropped or the claim has its reply.
+/// Owned by the event loop of the claiming shard. `Session.sink` holds the sink until the transfer is dropped or the
+/// claim has its reply.
 final class PageSink {
     private enum Target {
         /// The queue becomes that of a new session, or replaces the short queue of a provisional one.
@@ -76,7 +77,8 @@ final class PageSink {
         }
     }
 
-    /// Ends an interrupted transfer. Merged messages stay, and so does a queue of which the source has deleted a part.
+    /// Ends an interrupted transfer. Messages that were already merged are kept. A staged queue is kept only if the
+    /// source may have deleted some of its messages.
     func drop() {
         for done in exchange(&self.pendingResponses, with: []) { done(nil) }
         guard !self.isDropped else { return }
@@ -132,7 +134,8 @@ final class PageSink {
         self.shard.whenDurable { self.safeThrough = max(self.safeThrough, through) }
     }
 
-    /// After a failed write, a later page can be reported first. The earlier ones are then stored too.
+    /// Responds to the first `count` pages, in order. After a failed write, a later page can be reported as stored
+    /// before the earlier pages, which are then stored too.
     private func respond(count: Int) {
         while self.respondedCount < count, !self.pendingResponses.isEmpty {
             self.respondedCount += 1

@@ -4,11 +4,12 @@ import Protocol
 import Support
 import Synchronization
 
-/// A residual queue: messages that the source of a migration still owes to the session, because lagging peers sent them
-/// here.
+/// Holds the messages that lagging peers sent to the source of a migration, and that the source must still forward to
+/// the migrated session.
 ///
-/// They are stored as a provisional session with the same subscriptions. This process never uses that session. After a
-/// restart or failover it loads like any other, and merging delivers its messages.
+/// The messages are stored as a provisional session with the migrated session's subscriptions. This process never uses
+/// the provisional session. After a restart or failover it is loaded like any other session, and a merge delivers its
+/// messages.
 ///
 /// Messages are forwarded in *chunks*, each of which is kept until it is safe elsewhere.
 ///
@@ -118,13 +119,14 @@ package final class ResidualQueue {
         if self.holds(Self.finalChunk) { self.onFinalChunk(self) } else { self.endIfEmpty() }
     }
 
-    /// The migration was rolled back, and the session has all the messages.
+    /// Discards the chunks after the migration was rolled back, because the session has all their messages.
     func cancel() {
         self.chunks = [:]
         self.onEnded(self)
     }
 
-    /// The client has started a new session here, which must not inherit these messages after a restart or failover.
+    /// Deletes the stored queue because the client has started a new session here, which must not inherit the messages
+    /// after a restart or failover.
     package func deleteStored() {
         guard let copy = self.provisional.take() else { return }
         var numbers: [UInt64] = exchange(&self.residualNumbers, with: [])

@@ -22,7 +22,7 @@ package struct SessionClaim: Sendable {
     /// The slot in which the session continues, and the filters whose routes must not be moved to that slot.
     let target: SubscriberID
     let filters: Set<FilterKey>
-    /// The stored states that the session in that slot descends from.
+    /// The stored states from which the session in the `target` slot descends.
     var lineage: [SessionHome] = []
     /// The connection that waits for the session, on the target's shard.
     var connection: NIOLoopBound<Connection>?
@@ -176,7 +176,8 @@ extension Broker {
             let directory: DirectoryAccess = self.linkShard.offlineAccess?.directory,
             let applied: Int64 = directory.appliedStamp(of: userName)
         {
-            // One of the two nodes has yet to apply a deletion. If it is this one, its session is about to end.
+            // One of the two nodes has yet to apply a user's deletion. If this node is behind, its session is about to
+            // end.
             if deletionStamp > applied { return done(.claiming) }
             let latest: Int64 = directory.account(named: userName?.text)?.deletionStamp ?? applied
             if deletionStamp < latest { return done(.notAuthorized) }
@@ -264,7 +265,8 @@ extension Broker {
 
     /// Stops tracking a migration whose session will get no further residual messages.
     package func forgetMigration(_ migration: UInt64) {
-        // The session's shard may not have processed the last messages yet, so this follows them in its mailbox.
+        // The session's shard may not have processed the last residual messages yet, so the migration is ended by a
+        // command that follows them in the shard's mailbox.
         guard let place = self.shared.laggingPeers.place(of: migration) else {
             return self.shared.laggingPeers.end(migration)
         }

@@ -48,8 +48,9 @@ extension SessionMigration {
 
     /// Claims the client's session from other nodes, after any local session has been moved to this shard.
     ///
-    /// A node that resumes after a stall reads the CONNECT of a client that has given up, and then the end of its
-    /// connection. The claim waits for that read, or it would take the session from the client's newer connection.
+    /// A node that resumes after a stall may read the CONNECT of a client that has given up, and only then see that the
+    /// connection is closed. The claim is deferred until after that second read. Otherwise it would take the session
+    /// from the client's newer connection.
     ///
     /// - Parameter isPresent: this node already had a session for the client.
     func claimElsewhere(_ session: Session, _ connection: Connection, _ request: Shard.SessionRequest, isPresent: Bool)
@@ -69,7 +70,8 @@ extension SessionMigration {
         _ request: Shard.SessionRequest,
         isPresent: Bool
     ) {
-        // An abandoned CONNECT must not make this node's session win a merge with the one that its client is using.
+        // An abandoned CONNECT must not raise the epoch, or this node's session would win a merge with the session that
+        // the client is using elsewhere.
         if connection.isOpen || !isPresent { session.state.epoch = self.shard.shared.makeEpoch() }
         let claims: (any SessionClaims)? = self.sessionClaims(for: connection)
         guard connection.isOpen, let claims else {
@@ -216,8 +218,8 @@ extension SessionMigration {
 
     // MARK: Duplicate sessions
 
-    /// Compares the local session with another node's session for the same client, and returns a claim for the other
-    /// one if the local one is newer. The client stays connected during the merge; other claims wait.
+    /// Compares the local session with another node's session for the same client. If the local session is newer,
+    /// returns a claim for the other node's session. The client stays connected during the merge; other claims wait.
     func mergeDecision(
         _ clientID: ClientID,
         _ location: SessionShardMap.Location,
@@ -274,8 +276,8 @@ extension SessionMigration {
         for state in reply.states {
             self.merge(state, into: session, tail: tail)
             session.isUnstored = true
-            // A provisional or restored session may lack the will, so it takes the other copy's. For any other session,
-            // a missing will has been published or withdrawn.
+            // A provisional or restored session may lack the will, so it takes the will of the other copy. If any other
+            // kind of session has no will, the will has already been published or withdrawn.
             guard session.state.provisional != nil || session.mayLackWill, session.delayedWill == nil,
                 let deadlines: OfflineDeadlines = state.offlineDeadlines
             else { continue }

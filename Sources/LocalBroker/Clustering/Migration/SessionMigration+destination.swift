@@ -105,8 +105,8 @@ extension SessionMigration {
         }
     }
 
-    /// Starts holding redirected messages at the target. This takes effect before the first message that the arrived
-    /// session no longer receives.
+    /// Makes the claim's target session hold redirected messages. Holding begins before the arrived session stops
+    /// receiving them.
     private func holdRedirections(at target: SubscriberID) {
         let hold: @Sendable (Shard) -> Void = { shard in
             guard let session = shard.sessions[slot: target.slot], session.isMerging else { return }

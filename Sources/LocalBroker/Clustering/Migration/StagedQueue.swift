@@ -3,8 +3,8 @@ import Protocol
 
 /// Stores the pages of a queue before its session has arrived.
 ///
-/// The deliveries have no session row, so a restart deletes them. The exception is a queue whose source releases
-/// messages: it is stored as a session of its own, which can be merged with the source's remainder.
+/// The deliveries have no session row, so a restart deletes them. However, if the source deletes the messages that it
+/// has sent, the queue is stored as a session of its own, which can be merged with the source's remainder.
 ///
 /// Owned by the event loop of the claiming shard.
 final class StagedQueue {
@@ -27,7 +27,7 @@ final class StagedQueue {
         holder.state = head.state
         holder.state.userName = claim.userName.map { UserName($0) }
         holder.state.history = nil
-        // A part of a queue must not supersede the remainder, or be superseded by it.
+        // The staged pages and the source's remainder are parts of one queue, so neither may supersede the other.
         holder.state.ledger?.forgetHomes()
         holder.state.provisional = head.state.provisional?.inheriting(SessionQueue())
         if shard.shared.storage != nil { holder.state.storedNumber = shard.shared.makeSessionNumber() }
@@ -66,7 +66,7 @@ final class StagedQueue {
         state.queue = exchange(&self.holder.state.queue, with: SessionQueue())
         state.storedNumber = self.holder.state.storedNumber
         state.isConfirmationStored = self.holder.state.isConfirmationStored
-        // A source that releases messages forgets which ones it had inherited.
+        // Use the head's value, because a source that deletes sent messages forgets which messages it had inherited.
         state.provisional = self.head.state.provisional
         return state
     }
@@ -78,7 +78,8 @@ final class StagedQueue {
         self.holder.lacksEarlier(self.shard.shared)
         var state: SessionState = self.holder.state
         state.history = self.head.state.history
-        // The head has the last identifier of the whole queue. Continuing from it could repeat one that is in flight.
+        // The head has the last packet identifier of the whole queue. Continuing from that identifier could reuse one
+        // that is in flight.
         state.queue.lastPacketID = self.lastStoredPacketID
         return state
     }

@@ -29,7 +29,7 @@ package enum OutboxRecords {
         }.records
     }
 
-    /// Restricts the records to persistent sessions, which drop those that they already have.
+    /// Marks the records as being only for persistent sessions. A session drops any message that it already has.
     package static func forPersistentSessions(_ records: ByteBuffer) -> ByteBuffer {
         let mark: ByteBuffer = Redirection(failedPrimary: Redirection.everySession).encoded
         var marked = ByteBuffer()

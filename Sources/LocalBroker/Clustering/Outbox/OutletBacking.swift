@@ -2,7 +2,7 @@ package import NIOCore
 
 /// Stores the QoS 1 and 2 messages of a `PeerOutlet` when its peer does not confirm them. Called on the link loop.
 package protocol OutletBacking: AnyObject {
-    /// The link has taken these records, which end at the outlet's `appended`.
+    /// Reports that the link has taken these records. The last one is at the position `PeerOutlet.appended`.
     func onTaken(_ records: ByteBuffer)
 
     /// The peer has the messages up to this position.

@@ -158,8 +158,8 @@ extension Broker {
         self.linkShard.delivery.redispatch(records)
     }
 
-    /// Stores a retained message that a peer sent to synchronize the retained stores. Subscribers get it if they lack
-    /// it.
+    /// Stores a retained message that a peer sent to synchronize the retained stores. The message is also delivered to
+    /// subscribers that have not received it.
     ///
     /// - Returns: false if the record cannot be read.
     package func storeFromPeer(_ record: UnsafeRawBufferPointer) -> Bool {

@@ -42,7 +42,8 @@ package final class PeerOutlet {
     var failedStallChecks: Int = 0
     /// `finished` comes from the peer's confirmation, and the peer has not been absent since.
     var hasConfirmed: Bool = false
-    /// Used only with a `backing`, which makes it safe not to wait.
+    /// Tracks how quickly the peer confirms messages. Used only with a `backing`, because only then can publishers
+    /// safely stop waiting for the peer.
     var responsiveness = PeerResponsiveness()
     /// The serial number of the last message that was added. A peer gets one copy, however many of its filters match.
     var lastPublish: UInt64 = 0

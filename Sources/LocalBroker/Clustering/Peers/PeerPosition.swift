@@ -1,6 +1,6 @@
 /// The position up to which this node has accepted a peer's QoS 1 and 2 messages.
 package struct PeerPosition: Sendable, Hashable {
-    /// The names of the settings that hold positions begin with this.
+    /// The prefix of the names of the settings that hold positions.
     package static let settingPrefix = ReplicatedSettings.linkPosition
 
     package var name: String

@@ -1,8 +1,8 @@
 /// Decides when enough peers have the messages that one tick has forwarded.
 ///
-/// *Required* peers have persistent subscribers. *Optional* peers only store retained messages. They are awaited too,
-/// so that a retained message can normally be read at any node once it is acknowledged, but not if they have stalled
-/// and another node has the messages.
+/// *Required* peers have persistent subscribers. *Optional* peers only store retained messages. Optional peers are
+/// awaited too, so that a retained message can normally be read at any node once it is acknowledged. A stalled optional
+/// peer is not awaited once another node has the messages.
 struct PeerQuorum: Sendable {
     private var required: Int = 0
     private var optional: Int = 0

@@ -24,8 +24,8 @@ struct PeerEncoder {
     private var indices: [Int?] = []
     private var isBypassed: Bool = false
 
-    /// - Returns: false if the message must go through the `CrossShardBuffer`. Retained messages, wills and messages
-    ///   for share groups must, because their handling depends on state of the link loop.
+    /// - Returns: false if the message must go through the `CrossShardBuffer`. That applies to retained messages, wills
+    ///   and messages for share groups, because their handling depends on state of the link loop.
     mutating func add(_ message: MessageView, qos: QoS, for receiver: CrossShardBuffer.Receiver, serial: UInt64) -> Bool
     {
         if receiver.kind != .peer || message.retain || message.groups.count > 0 || message.id.isWill {

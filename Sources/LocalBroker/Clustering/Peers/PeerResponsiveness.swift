@@ -8,7 +8,7 @@ struct PeerResponsiveness: Sendable {
     private static let probationTime: TimeAmount = .minutes(5)
     private static let shortTimeout: TimeAmount = .milliseconds(500)
 
-    /// The position that the peer must confirm, and when the oldest message before it was sent.
+    /// The position that an overdue peer must confirm, and the time since which its confirmation has been awaited.
     private var debt: (position: UInt64, since: NIODeadline)?
     private var probationEnd: NIODeadline = .distantPast
     /// The confirmed position and when it was first seen; nil while the peer has confirmed everything.

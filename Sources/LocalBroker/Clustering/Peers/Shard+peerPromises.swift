@@ -250,7 +250,7 @@ extension Shard {
         }
     }
 
-    /// How long the outbox also takes a bypassed peer's messages for sessions that are not persistent.
+    /// How long a bypassed peer may stall before the outbox stops taking messages for its non-persistent sessions.
     private static let bypassGrace: TimeAmount = .minutes(1)
 
     private func checkTimeouts(of outlet: PeerOutlet) {
@@ -268,7 +268,7 @@ extension Shard {
             }
             outlet.responsiveness.onCheck(sent: outlet.appended, confirmed: outlet.finished, normal: normal, now: now)
         }
-        // Backpressure suits a peer that is merely slow, but must not depend on one that has stopped.
+        // A peer that is merely slow may apply backpressure, but publishers must not wait for a peer that has stopped.
         let stall: TimeAmount = outlet.responsiveness.stallTime(at: now)
         if outlet.isOverdue, stall >= timeout, self.shared.congestedPeers.contains(outlet.slot) {
             outlet.backing?.divert()
@@ -387,7 +387,7 @@ extension PeerOutlet {
         self.release(through: count, isConfirmed: true)
     }
 
-    /// The peer has stored the retained messages among the first `count`, but cannot confirm them yet.
+    /// The peer has stored the retained messages among its first `count` messages, but cannot confirm them yet.
     package func onWritten(_ count: UInt64) {
         guard !self.isPromotedReplica else { return }
         for entry in self.waits.filter({ $0.position <= count && $0.isCopy && !$0.wait.quorum.hasSecondCopy }) {
@@ -420,7 +420,8 @@ extension PeerOutlet {
         entry.wait.review()
     }
 
-    /// A promoted replica is not a second node, because it may run in this process.
+    /// Whether the peer is a promoted replica, which does not count as a second node because it may run in this
+    /// process.
     fileprivate var isPromotedReplica: Bool { self.name.isPromotedReplicaName }
 
     /// Ends the waits that began at or before `time` without the peer's confirmation.

@@ -12,7 +12,7 @@ final class ReconciliationState: Sendable {
     let retainsHistory: Atomic<Bool> = Atomic(false)
     /// New messages for a linked peer wait in the outbox until sessions have been merged.
     let delaysForMerges = Atomic<Bool>(false)
-    /// How often a history has exceeded its size limit and forgotten acknowledgements.
+    /// How many times a delivery history has exceeded its size limit and forgotten acknowledgements.
     let overflows: Atomic<UInt64> = Atomic(0)
     /// How many postponed wills were published because their clients reconnected.
     let releasedWills: Atomic<UInt64> = Atomic(0)
@@ -48,7 +48,8 @@ extension Broker {
 
     package var ledgerOverflowCount: UInt64 { self.shared.reconciliation.overflows.load(ordering: .relaxed) }
 
-    /// Frees the records for merges and stale wills that can no longer occur. For the link loop only.
+    /// Frees the records that are kept for merging sessions and for detecting stale wills, once they can no longer be
+    /// needed. For the link loop only.
     ///
     /// - Parameter isHealthy: the cluster has been healthy since the last call.
     package func sweepLedgers(isHealthy: Bool) {
@@ -82,7 +83,7 @@ extension Broker {
         return true
     }
 
-    /// Stops postponing the wills and expiry of the sessions that were recovered from this process.
+    /// Stops postponing the wills and expiry of the sessions that were recovered from the process with this boot epoch.
     package func onProvenDead(bootEpoch: UInt64) {
         self.reviewProvisionalSessions { $0.onDead(node: bootEpoch) }
     }

@@ -2,8 +2,9 @@ import Protocol
 
 /// The deliveries that a client has acknowledged, and the progress of storing them.
 ///
-/// An acknowledgement stays true at every node, so histories merge by union, and forgetting any part of one can only
-/// cause duplicates. In storage, a history is the union of its `DeliveryHistoryRow`s. Only the last row is open to
+/// An acknowledgement stays true at every node, so histories merge by union, and forgetting any part of a history can
+/// only cause duplicates. In storage, a history is the union of its `DeliveryHistoryRow`s. New deliveries go into the
+/// last row, the *open* one. The earlier rows are *closed*, and change only when all rows are rewritten.
 /// changes, until all rows are rewritten.
 struct DeliveryHistory: Sendable {
     private static let rowRunsMax: Int = 64
@@ -127,8 +128,8 @@ struct DeliveryHistory: Sendable {
 extension SessionState {
     /// Identifies the delivery that a queue entry represents; nil if its record was not kept.
     ///
-    /// - Returns: `successor` is the identity with which the client's own node may publish a presumed will again. A
-    ///   retained will has none, because it must then replace the restored value.
+    /// - Returns: `successor` is the identity under which the client's own node may publish a presumed will again. A
+    ///   retained will has no successor, because its second publication must replace the restored retained value.
     func delivery(of entry: SessionQueue.Entry) -> (id: MessageID, hasIdentity: Bool, successor: MessageID?)? {
         var result: (id: MessageID, hasIdentity: Bool, successor: MessageID?)?
         self.queue.withBytes(of: entry) { record in
@@ -153,8 +154,8 @@ extension SessionState {
 }
 
 extension Session {
-    /// Whether a peer has lowered this message to QoS 0 because it does not know yet that a recovered session is here.
-    /// It has then also routed the message to the original session, at the subscription's QoS.
+    /// Whether a peer has lowered this message to QoS 0 because the peer does not know yet that a recovered session is
+    /// here. The peer has then also routed the message to the original session, at the subscription's QoS.
     ///
     /// - Parameter message: a message that has an identity. Messages that were published at QoS 0 have none.
     func expectsFromMerge(_ message: MessageView) -> Bool {
@@ -167,8 +168,8 @@ extension Session {
         }
     }
 
-    /// Whether the client has already been sent this message from its queue. A peer's backlog can have the same message
-    /// at QoS 0, if it was collected for other subscribers before the session came here.
+    /// Whether the client has already been sent this message from its queue. A peer's backlog can contain the same
+    /// message at QoS 0, if the peer collected it for other subscribers before the session came here.
     @inline(never)
     func hasBeenSent(_ id: MessageID) -> Bool {
         self.state.ledger != nil

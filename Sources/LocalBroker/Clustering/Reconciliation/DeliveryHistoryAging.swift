@@ -1,10 +1,11 @@
 /// Decides which acknowledgements a session can forget although it still has a ledger. A value without IO or clock.
 ///
 /// Each migration renews the ledger, so a client that changes nodes every minute would keep its whole history. A node
-/// therefore notes what a history contains, and removes that part once the cluster has been healthy for as long as the
-/// history of any other session lasts. The session may have been at other nodes in between.
+/// therefore takes a snapshot of the history, and removes the snapshot's deliveries once the cluster has been healthy
+/// for `sweepsMin` sweeps. The session may have been at other nodes in between.
 struct DeliveryHistoryAging: Sendable {
-    /// How many sweeps any other session's history lasts: two retire its ledger, and two more delete the history.
+    /// How many sweeps the history of a session that does not migrate lasts: two sweeps retire its ledger, and two more
+    /// delete the history.
     static var sweepsMin: Int { 4 }
     /// How many sweeps a snapshot is kept at most. A session that has not returned by then has ended or stays on
     /// another node.

@@ -72,7 +72,8 @@ final class DeliveryHistoryRecorder {
         self.onChanged(session, stream: id.stream)
     }
 
-    /// Gives the session a ledger unless it has one, together with the acknowledgements and deliveries that precede it.
+    /// Gives the session a ledger unless it has one, and records its recent acknowledgements and its deliveries in
+    /// flight.
     func startLedger(of session: Session) {
         guard session.state.ledger == nil else { return }
         session.state.ledger = SessionLedger()
@@ -107,7 +108,8 @@ final class DeliveryHistoryRecorder {
         if session.state.history != nil { self.onChanged(session) }
     }
 
-    /// The session has migrated here. A power failure can bring back the source's copy until its deletion is synced.
+    /// Notes that the session has migrated here. A power failure can bring back the source's copy until the source has
+    /// synced the deletion of that copy.
     func onArrived(_ session: Session) {
         session.sourceSyncedAt = self.shard.now + Self.sourceSyncTime
     }

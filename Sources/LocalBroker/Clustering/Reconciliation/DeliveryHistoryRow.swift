@@ -9,7 +9,8 @@ struct DeliveryHistoryRow: Equatable, Sendable {
 
     var session: UInt64
     var index: Int
-    /// The hash of the client ID. An earlier release ignores the row and may reuse the session number.
+    /// The hash of the client ID. It detects a stale row, because an earlier release ignores these rows and may give
+    /// the session number to another client.
     var client: UInt64
     var runs: NumberRuns
 

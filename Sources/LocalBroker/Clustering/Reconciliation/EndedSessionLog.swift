@@ -15,8 +15,9 @@ package struct LastContact: Hashable, Sendable {
 
 /// The stored list of the sessions that have ended here while a member was absent.
 ///
-/// The member can return with two kinds of copies. Those in its replica of this node are identified by this node's boot
-/// epoch, the session number and the client. Those in its own database are identified by its boot epoch and the client.
+/// The member can return with two kinds of session copies. A copy in its replica of this node is identified by this
+/// node's boot epoch, the session number and the client. A copy in its own database is identified by the member's boot
+/// epoch and the client.
 struct EndedSessionLog: Sendable {
     private struct Row: Hashable, Sendable {
         let stream: UInt64
@@ -53,7 +54,8 @@ struct EndedSessionLog: Sendable {
         return list.contains(row.number, in: row.stream)
     }
 
-    /// The session number alone is not enough, because a later process can give it to another client's session.
+    /// The row identifies the client as well as the session number, because a later process can give that number to
+    /// another client's session.
     private static func row(_ client: ClientID, storedBy epoch: UInt64, as number: UInt64) -> Row {
         let row: Row = Self.row(client, storedBy: epoch)
         return Row(stream: row.stream, number: row.number &+ number)
@@ -82,7 +84,8 @@ struct EndedSessionLog: Sendable {
         }
     }
 
-    /// Removes the rows for a member's process that has kept running. Its own sessions did not end with their copies.
+    /// Removes the rows for a member's process that has kept running. That process's sessions still exist, although
+    /// their copies on this node have ended.
     mutating func remove(storedBy epoch: UInt64) -> [JournalEntry] {
         let obsolete: Set<Row> = self.rows.filter { $0.stream == epoch | 1 << 63 }
         self.rows.subtract(obsolete)

@@ -14,8 +14,8 @@ enum LoadedEpoch {
         HybridTimestamp(milliseconds: milliseconds, counter: Self.estimateCounter).rawValue
     }
 
-    /// Whether no client has resumed the session since it was loaded. It then yields to a connected session even if its
-    /// epoch is higher, because the other node's clock may be behind, as after a power failure.
+    /// Whether no client has resumed the session since it was loaded. Such a session yields to a connected session even
+    /// if its own epoch is higher, because the other node's clock may be behind, as after a power failure.
     static func isEstimate(_ epoch: UInt64) -> Bool {
         HybridTimestamp(rawValue: epoch).counter == Self.estimateCounter
     }

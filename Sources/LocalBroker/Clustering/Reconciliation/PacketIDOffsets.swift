@@ -1,7 +1,8 @@
 /// Chooses where a session's packet identifiers continue if another copy of the session may have used some.
 ///
-/// A client drops a QoS 2 message as a duplicate if it still holds its identifier. A session with a QoS 2 subscription
-/// therefore stays within one `IdentifierRange`, and each kind of copy moves ahead by a different number of ranges.
+/// A client drops a QoS 2 message as a duplicate if it is still waiting for PUBREL with the same packet identifier. A
+/// session with a QoS 2 subscription therefore stays within one `IdentifierRange`, and each kind of copy moves ahead by
+/// a different number of ranges.
 struct PacketIDOffsets: Sendable {
     enum Copy {
         case restarted

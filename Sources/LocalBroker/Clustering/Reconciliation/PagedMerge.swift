@@ -43,7 +43,8 @@ final class PagedMerge {
             extent: .pages(mayHaveShrunk: mayShrink),
             isBridge: session.isBridge
         )
-        // Merged messages get new packet identifiers, so those without identities could be mistaken for later ones.
+        // Merged messages get new packet identifiers, so a merged message without an identity could be mistaken for a
+        // message in a later page.
         let comparable: UInt64 = other.provisional == nil ? 0 : session.state.queue.lastMessage
         let isScanned: Bool = session.state.ledger != nil && session.state.storedNumber != 0
         self.scan = isScanned ? TailScan(session, shard: shard, unidentifiedThrough: comparable) : nil

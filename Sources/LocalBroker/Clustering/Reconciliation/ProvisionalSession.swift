@@ -39,8 +39,8 @@ final class ProvisionalSession: Sendable {
         self.isResidualQueue = isResidualQueue
     }
 
-    /// The epoch of the marked session. Only a `ResidualQueue` postpones its expiry without postponing a will, which
-    /// identifies it even after it has been loaded or migrated.
+    /// The epoch of the provisional session. Only a `ResidualQueue` postpones its expiry without postponing a will, so
+    /// that combination identifies a residual queue even after it has been loaded or migrated.
     var sessionEpoch: UInt64 {
         self.willPostponedSeconds == 0 && self.expiryPostponedSeconds > 0 ? Self.residualQueueEpoch : Self.epoch
     }
@@ -147,8 +147,8 @@ extension SessionState {
     /// No client can resume it during that time.
     var awaitsOriginal: Bool { self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 }
 
-    /// The minimum time for which a session that `awaitsOriginal` outlives its expiry.
-    /// `SessionReconciler.extendIfAwaited` extends it.
+    /// The minimum time for which a session is kept after its expiry if `awaitsOriginal` is true.
+    /// `SessionReconciler.extendIfAwaited` can keep the session longer.
     fileprivate var retentionSeconds: UInt64 { self.awaitsOriginal ? 86_400 : 0 }
 
     /// How much longer than its expiry interval the session exists.

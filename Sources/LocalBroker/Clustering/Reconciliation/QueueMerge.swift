@@ -33,8 +33,8 @@ import Protocol
 ///    message the identifier, unless it could collide (`renumberUnsent`).
 /// 5. Skip the message if it is known, if it is in the older copy's own history, or if the client has unsubscribed and
 ///    none of the remaining filters matches it.
-/// 6. Otherwise select it as a waiting message. It carries its identifier if the client may hold that and no collision
-///    is possible (`carry`). Otherwise it gets a new one.
+/// 6. Otherwise select the message as a waiting one. It keeps its packet identifier if the client may hold that
+///    identifier and no collision is possible (`carry`). Otherwise it gets a new identifier.
 ///
 /// The caller appends the selected messages to the newer queue, so they can arrive late or out of order.
 ///
@@ -71,8 +71,9 @@ struct QueueMerge {
     private var history: NumberRuns
     /// The newer copy's deliveries in memory when the merge began, with their packet identifiers.
     private let queued: [MessageID: UInt16]
-    /// When the newer copy's messages without identities were first queued, as before a single node became a pair. An
-    /// equal time, content and packet identifier mean the same message, even if neither copy is provisional.
+    /// The time at which each of the newer copy's messages without an identity was first queued. Such messages exist,
+    /// for example, if a single node has become a pair. Two messages with equal times, content and packet identifiers
+    /// are the same message, even if neither copy is provisional.
     private let queueTimes: [MessageID: UInt64]
     /// The packet identifiers that the other copy has carried over from an earlier merge.
     private let carried: PacketIDSet
@@ -140,8 +141,8 @@ struct QueueMerge {
                 if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
                 return
             }
-            // The newer copy has the same message waiting with the same identifier. Marking it as carried ensures that
-            // it is released if the message is dropped.
+            // The newer copy has the same message waiting with the same packet identifier. Marking the identifier as
+            // carried ensures that a PUBREL releases it if the message is dropped.
             if self.provisional == nil, !isDelivered, self.queued[id] == entry.packetID, self.mayHaveBeenSent(entry),
                 own.queue.find(entry.packetID) == nil
             {
@@ -186,8 +187,8 @@ struct QueueMerge {
         return gaps >= 0 && gaps <= (mayHaveShrunk ? 0 : Self.gapsMax)
     }
 
-    /// Lets a message keep its packet identifier, if that cannot collide. The client then recognizes a message that it
-    /// has received, and needs no PUBREL for one that it has not.
+    /// Lets a message keep its packet identifier, if the identifier cannot collide with another. The client then
+    /// recognizes the message if it has already received it, and otherwise needs no PUBREL first.
     private mutating func carry(_ packetID: UInt16, into own: inout SessionState) -> Bool {
         assert(packetID != 0, "only an identifier that the client may hold is carried")
         guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.queue.lastPacketID),

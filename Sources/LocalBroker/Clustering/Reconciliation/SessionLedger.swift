@@ -30,8 +30,8 @@ struct SessionLedger: Sendable {
     var retiresAfter: UInt64?
     /// The session was loaded from storage or a replica, so its earlier homes are unknown.
     private(set) var isRestored: Bool = false
-    /// Each new QoS 2 message is preceded by a PUBREL, because another copy may have used any packet identifier. That
-    /// is so for bridges, and for sessions from release 0.3.0.
+    /// Each new QoS 2 message is preceded by a PUBREL, because another copy may have used any packet identifier. This
+    /// applies to bridges, and to sessions from release 0.3.0.
     var releasesFirst: Bool = false
     /// The session is provisional, and is being merged into a later state of its original. Not encoded.
     var isSuperseded: Bool = false

@@ -38,8 +38,8 @@ final class SessionReconciler {
 
     // MARK: Ledgers
 
-    /// The session was loaded from storage or a replica. Neither records which packet identifiers its client may still
-    /// hold.
+    /// Prepares a session that was loaded from storage or from a replica. Neither source records which packet
+    /// identifiers the client may still hold.
     func onLoaded(_ session: Session, identifiers: StoredIdentifiers?) {
         let turn: Int? = self.shard.shared.configuration.promotion?.rank
         let isEmpty: Bool = session.state.queue.isEmpty && session.state.queue.tail.count == 0
@@ -121,8 +121,8 @@ final class SessionReconciler {
         if session.state.provisional.take() != nil { session.state.hasResumeMark = true }
     }
 
-    /// Drops the ledgers that are no longer needed. That takes two sweeps in a row in a healthy cluster, and every
-    /// message that was queued at the first must be finished.
+    /// Drops the ledgers that are no longer needed. A ledger is dropped after at least two consecutive sweeps in a
+    /// healthy cluster, once every message that was queued at the first sweep is finished.
     func sweep(isHealthy: Bool) {
         for session in self.shard.sessions.values where session.state.ledger != nil {
             if !isHealthy || session.phase != .present || session.sink != nil {
@@ -223,8 +223,8 @@ final class SessionReconciler {
         }
     }
 
-    /// A client has discarded its stored session. A promoted replica is gone before its primary returns, so its host
-    /// records the end as it would after the adoption.
+    /// Records that a client has discarded its session in a promoted replica. The promoted replica is gone before its
+    /// primary returns, so the node that hosts it records the end, as that node would after adopting the session.
     func onCleanStart(of client: ClientID) {
         self.shard.shared.configuration.promotion?.host.post(
             .command { host in
@@ -261,8 +261,9 @@ final class SessionReconciler {
         }
     }
 
-    /// Gives the adopted sessions of ended processes the rank of originals. Otherwise a copy from this node's replica
-    /// could win a later merge, although it lacks the messages that were published here in the meantime.
+    /// Gives the sessions that were adopted from ended processes the epoch of a loaded original. Otherwise a copy from
+    /// this node's replica could win a later merge, although that copy lacks the messages that were published here in
+    /// the meantime.
     func rankAdoptedSessions(except running: Set<UInt64>) {
         for session in self.shard.sessions.values
         where session.state.epoch == ProvisionalSession.epoch && session.phase == .present && !session.isMerging {

@@ -24,15 +24,16 @@ extension SessionState {
         return messages
     }
 
-    /// Takes over the packet identifiers that the client may hold although the other copy has no message in flight with
-    /// them.
+    /// Takes over the other copy's owed and carried packet identifiers. The client may hold them although that copy has
+    /// no message in flight with them.
     mutating func addHeldIdentifiers(of other: SessionState) {
         self.owedReleases.formUnion(other.owedReleases)
         self.carriedIdentifiers.formUnion(other.carriedIdentifiers)
     }
 
-    /// Exchanges queues with the original of this provisional session, whose messages may be in flight. This session's
-    /// queue must not be stored. The original's may be stored only if it has no shared subscriptions.
+    /// Exchanges queues with the original of this provisional session, because the original's messages may be in
+    /// flight. This session's queue must not be in storage. The original's queue may be in storage only if the original
+    /// has no shared subscriptions.
     mutating func exchangeQueue(with original: inout SessionState) {
         var numbers: [UInt16: UInt16] = [:]
         for (number, filter) in original.shares.all { numbers[number] = self.shares.assign(filter) }

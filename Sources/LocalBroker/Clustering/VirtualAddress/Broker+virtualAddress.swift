@@ -23,8 +23,8 @@ extension Broker {
         self.shared.virtualAddress.withLock { $0 = VirtualAddressState(bytes: address, onChange: onChange) }
     }
 
-    /// Records whether this host has the virtual address. Without it, the connections to that address are dead, and
-    /// are closed.
+    /// Records whether this host has the virtual address. If it does not, the connections to that address are closed,
+    /// because they can no longer receive anything.
     package func setVirtualAddressHeld(_ isHeld: Bool) async {
         self.shared.virtualAddress.withLock { $0?.isHeld = isHeld }
         guard !isHeld else { return }

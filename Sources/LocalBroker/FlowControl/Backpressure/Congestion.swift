@@ -2,11 +2,12 @@ import NIOCore
 
 /// Decides whether publishers wait for a receiver whose buffer is filling up.
 ///
-/// They wait for as long as the receiver consumes at least 1/`takenMin` of its limit within each `grace` period. If it
-/// consumes less, only that receiver is affected: messages beyond its limit are dropped.
+/// Publishers wait for as long as the receiver consumes at least 1/`takenMin` of its limit within each `grace` period.
+/// If the receiver consumes less, they stop waiting, and only that receiver is affected: messages beyond its limit are
+/// dropped.
 struct Congestion {
     static let grace = TimeAmount.milliseconds(500)
-    /// A receiver must consume its limit divided by this within each grace period: by default 1 MiB or 1562 messages.
+    /// A receiver must consume 1/`takenMin` of its limit within each grace period: by default 1 MiB or 1562 messages.
     static let takenMin = 64
 
     /// A receiver that has consumed nothing for this long counts as not reading at all.

@@ -14,8 +14,8 @@ extension Connection {
 
     var openReceipts: [PeerPromise] { self.acknowledgements.openReceipts + (self.delayed?.receiptsInRetry ?? []) }
 
-    /// Whether reading pauses until a resumed session is replicated. If that takes long, its QoS 2 messages are delayed
-    /// instead, so that the client's acknowledgements are still read.
+    /// Whether reading pauses until a resumed session is replicated. If replication takes long, reading continues and
+    /// the client's QoS 2 messages are delayed instead, so that its acknowledgements are still read.
     func stallsForReplica(of session: Session) -> Bool {
         self.shard.now + SessionMigration.replicaTimeout - .milliseconds(500) < session.replicaAwaitedUntil
             && !self.isEnding
@@ -42,7 +42,7 @@ extension Connection {
 
     @inline(never)
     private func admitsDuringFault(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
-        // Some clients retransmit after a timeout. The original's acknowledgement covers both.
+        // Some clients retransmit after a timeout. Acknowledging the delayed original also answers the retransmission.
         let mayBeDuplicate: Bool = packet.isRepeated || packet.qos == .exactlyOnce
         if mayBeDuplicate, self.delayed?.packetIDs.contains(packet.packetID) == true { return false }
         guard let refusal = self.delayed?.topics[StableHash.hash(message.topic)] ?? self.refusal(of: message, packet)
@@ -70,7 +70,8 @@ extension Connection {
 
     private func waits(for refusal: Delivery.Refusal) -> Bool {
         guard self.version == .v5, refusal != .unreplicatedSession else { return true }
-        // The operator has configured the other refusals, and a bridge arranges for its messages to be sent again.
+        // Other refusals are sent at once, because the operator has configured them. A bridge does not wait either,
+        // because it arranges for its messages to be sent again.
         guard refusal == .storage, !self.isBridgeLink else { return false }
         let now: NIODeadline = self.shard.now
         let since: NIODeadline = min(self.shard.shared.storageFault.since ?? now, self.delayed?.lastProgress ?? now)

@@ -4,7 +4,8 @@ import Support
 import Synchronization
 
 extension Delivery {
-    /// Why a QoS 1 or 2 message cannot be accepted now. Asking before delivery keeps retries from causing duplicates.
+    /// Why a QoS 1 or 2 message cannot be accepted now. It is checked before delivery, so that retries cause no
+    /// duplicates.
     enum Refusal {
         /// The disk is full or failing.
         case storage

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The pressured filters of this node's shards and of its peers. Safe on any thread.
+/// The topic filters of the slow, full and busy subscribers on this node's shards and on its peers. Safe on any thread.
 final class PressureTable: Sendable {
     enum Source: Hashable {
         case shard(Int)
@@ -55,7 +55,7 @@ final class PressureTable: Sendable {
         return filters.contains(PressuredFilter(.busyGroup, filter: filter))
     }
 
-    /// Avoids `rawValue`, which would be a call into another module for every message.
+    /// The condition's bit in `conditions`. Using `rawValue` would cost a call into another module for every message.
     private static func bit(_ condition: PressuredFilter.Condition) -> UInt8 {
         switch condition {
         case .slow: 1

@@ -1,11 +1,11 @@
 import NIOCore
 
-/// The minimum rate at which a publisher can send, however slow its subscribers are, so that they delay no sensor or
-/// alarm.
+/// The minimum rate at which a publisher can send, however slow its subscribers are. It keeps slow subscribers from
+/// delaying low-rate publishers such as sensors and alarms.
 struct PublisherFloor {
     /// A message counts as this many bytes more than its payload.
     private static let messageBytes: Int64 = 64 << 10
-    /// About 110 small messages a second.
+    /// The time per byte at the minimum rate, which allows about 110 small messages a second.
     private static let nanosecondsPerByte: Int64 = 138
     private static let burst: TimeAmount = .milliseconds(100)
 

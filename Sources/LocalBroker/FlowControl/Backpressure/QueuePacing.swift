@@ -12,15 +12,15 @@ struct QueuePacing {
     /// less.
     private static let steadyAmount: Amount = (bytes: 512 << 10, count: 50)
     private static let pauseMax: TimeAmount = .seconds(5)
-    /// Only bulk publishers queue this much within `bulkPauseMax`, so they also wait for a client whose pace is
-    /// unknown.
+    /// Only bulk publishers queue this much within `bulkPauseMax`. Such publishers wait for a client even if its
+    /// reading rate is not known yet.
     private static let bulkAmount: Amount = (bytes: 8 << 20, count: 10_000)
     private static let bulkPauseMax: TimeAmount = .seconds(2)
 
     /// Whether publishers should wait, as of the last update.
     private(set) var isSlowing: Bool = false
-    /// The queue length above which backpressure applies, so that a shrinking backlog from before the connection causes
-    /// none. It is 0 once the queue has been short.
+    /// The queue length above which backpressure applies. It keeps a shrinking backlog from before the connection from
+    /// causing backpressure, and is 0 once the queue has been short.
     private var ceiling: Int = .max
     private var wasShort: Bool = true
     private var waitsUntil: NIODeadline = .distantPast

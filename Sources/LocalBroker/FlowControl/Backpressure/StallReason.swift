@@ -1,10 +1,10 @@
 import NIOCore
 
-/// Why the broker has paused reading from a publisher. This is how it applies backpressure.
+/// Why the broker has paused reading from a publisher. The broker applies backpressure through such pauses.
 ///
 /// A publisher can send faster than a subscriber or a link can receive. The broker must then buffer the messages, drop
-/// them, or slow the publisher down. It prefers the last, but only within limits, because a publisher that waits for
-/// one subscriber also delays all of its others.
+/// them, or slow the publisher down. It prefers to slow the publisher down, but only within limits, because a publisher
+/// that waits for one subscriber also delays all of its other subscribers.
 ///
 /// To *stall* a connection is to stop reading its socket, so that TCP flow control slows the client down. The stall
 /// ends after a few milliseconds (`StallBackoff`), and begins again if the next message meets the same condition.
@@ -18,9 +18,9 @@ import NIOCore
 ///                             or new messages are refused if `rejectsWhenQueueFull` is set
 /// ```
 ///
-/// `Congestion` makes that decision for a connection's send buffer, and `QueuePacing` for a session's queue. Both stop
-/// waiting for a subscriber that reads too little, and `PublisherFloor` guarantees each publisher a minimum rate. A
-/// slow subscriber can therefore slow a publisher down, but never stop it. Offline sessions cause no stalls.
+/// `Congestion` decides whether to stall for a connection's send buffer, and `QueuePacing` for a session's queue. Both
+/// stop waiting for a subscriber that reads too little, and `PublisherFloor` guarantees each publisher a minimum rate.
+/// A slow subscriber can therefore slow a publisher down, but never stop it. Offline sessions cause no stalls.
 ///
 /// The decision reaches the publisher in one of three ways:
 ///

@@ -28,8 +28,8 @@ package final class AcceptPause: ChannelDuplexHandler {
         self.logger = logger
     }
 
-    /// Adds a pause handler to a listener that is about to be opened. It must be closer to the socket than any handler
-    /// that requests reads.
+    /// Adds a pause handler to a listener that is about to be opened. The pause handler must be closer to the socket
+    /// than any handler that requests reads.
     package static func add(to listener: any Channel, logger: Logger) throws {
         try listener.pipeline.syncOperations.addHandler(AcceptPause(logger: logger))
     }
@@ -45,8 +45,8 @@ package final class AcceptPause: ChannelDuplexHandler {
         if AcceptShortage.isNew(now: context.eventLoop.now) { self.logger.error("\(shortage.text)") }
         guard !self.isPaused else { return }
         self.isPaused = true
-        // Not asking for the next read is not enough, as the failed one is still pending. Both calls throw only if the
-        // listener has been closed.
+        // Withholding the next read request is not enough, because the failed read is still pending. The two
+        // `setOption` calls throw only if the listener has been closed.
         try? context.channel.syncOptions?.setOption(.autoRead, value: false)
         context.eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) {
             self.isPaused = false

@@ -10,7 +10,8 @@ struct AdmissionTicket {
         self.limit = admission.enter(listener)
     }
 
-    /// Counts the client's address, which is known only after a PROXY header. Returns false if it has too many clients.
+    /// Counts the client's address, which may be known only after a PROXY header. Returns false if the address has too
+    /// many clients.
     mutating func enter(_ admission: Admission, from address: SocketAddress?) -> Bool {
         guard self.origin == nil, let origin: AddressOrigin = admission.origin(of: address) else { return true }
         if admission.enter(from: origin) { self.origin = origin }

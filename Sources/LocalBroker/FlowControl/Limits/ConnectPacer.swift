@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Limits the rate at which a listener accepts connections. Others wait in the system's backlog.
+/// Limits the rate at which a listener accepts connections. Excess connections wait in the system's backlog.
 final class ConnectPacer: ChannelDuplexHandler {
     /// The accepted channel, which is passed on unchanged.
     typealias InboundIn = any Channel

@@ -6,8 +6,8 @@ import Synchronization
 
 /// Logs topics with a control character or a noncharacter, and refuses them if topics are strict.
 ///
-/// MQTT lets a subscriber treat such a topic as a malformed packet. It then disconnects, and gets a retained or queued
-/// message again each time it reconnects.
+/// MQTT lets a subscriber treat such a topic as a malformed packet. The subscriber then disconnects, and gets the same
+/// retained or queued message again each time it reconnects.
 ///
 /// Topics are checked where they enter the cluster. Messages from peers and from storage have been acknowledged, so
 /// they are never refused.
@@ -42,8 +42,8 @@ final class DisallowedTopics: Sendable {
 
     /// Whether a message deletes a retained message that strict topics would refuse.
     ///
-    /// Such a deletion is allowed, but is delivered to no subscriber, because in a persistent session's queue it too
-    /// would disconnect the client at every reconnect.
+    /// Such a deletion is allowed, but is delivered to no subscriber. In a persistent session's queue, the deletion's
+    /// topic would also disconnect the client at every reconnect.
     @inline(__always)
     func isSilentDeletion(_ message: MessageView) -> Bool {
         message.payload.isEmpty && message.retain && self.isStrict.load(ordering: .relaxed)

@@ -62,7 +62,7 @@ struct MemoryGovernor: Sendable {
     mutating func onSample(residentBytes: Int, now: NIODeadline) -> Directive {
         let before = self.level
         if residentBytes > self.sheddingBytes {
-            // Shedding takes time. While memory falls, the level is high enough.
+            // Shedding takes time, so the level is not raised further while memory use is falling.
             if residentBytes >= self.lastBytes { self.level = min(self.level + Self.rise, Self.levelMax) }
             self.fallDue = now + Self.fallInterval
         } else {

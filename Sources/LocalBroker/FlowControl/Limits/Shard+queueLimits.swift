@@ -6,7 +6,7 @@ package struct FillingQueue: Sendable {
     package let isBridge: Bool
     package let messages: Int
     package let isFull: Bool
-    /// Publishers to its topics are refused.
+    /// Publishers to the session's topics are refused.
     package let isRejecting: Bool
 }
 
@@ -106,7 +106,7 @@ extension Shard {
             if session.state.queue.tail.count > 0 || session.displacement == (0, 0) { return true }
             session.displacement = (0, 0)
         case .disconnect:
-            // It is not the client's fault if memory is short.
+            // Do not disconnect the client while memory is short, because the shortage may have lowered its limit.
             if self.limits.memoryLevel == 0 { session.connection?.markForDisconnect() }
         }
         // A message that the client receives immediately holds memory only briefly.
@@ -129,8 +129,8 @@ extension Shard {
         }
     }
 
-    /// Drops the oldest messages while the queue is full. New messages displace only their own number and size, so a
-    /// limit that has fallen does not shorten the queue.
+    /// Drops the oldest messages while the queue is full. Only as many messages and bytes are dropped as new messages
+    /// have added, so lowering a limit does not shorten the queue.
     private func dropOldest(of session: Session, while isFull: () -> Bool) {
         while session.displacement != (0, 0), isFull() {
             let before: Int = session.state.queue.byteCount

@@ -24,7 +24,8 @@ struct CrossShardBuffer {
         var subscriptionIdentifier: UInt32
         /// The number by which the session knows the shared subscription; 0 for an ordinary one.
         var share: UInt16 = 0
-        /// Further identifiers of joined subscriptions: the index, plus one, of the first in `joinedIdentifiers`.
+        /// Refers to the further subscription identifiers of overlapping subscriptions: one more than the index of the
+        /// first in `Delivery.joinedIdentifiers`, or 0 if there are none.
         var furtherIdentifiers: UInt32 = 0
         /// The publisher's acknowledgement waits until the message is stored for this session, or confirmed by this
         /// peer. This field is not posted, because only the publisher's shard needs it.

@@ -4,8 +4,9 @@ import Protocol
 /// A message with so many receivers on this shard that it is delivered in turns. Otherwise all other clients would have
 /// to wait, especially if memory must be allocated for receivers that do not read.
 ///
-/// A publisher's next messages for the same receivers may join it. Each receiver then gets all of them at once, which
-/// is faster because a delivery mostly waits for the receiver's state to be loaded into the CPU cache.
+/// The publisher's next messages for the same receivers may be added to the same fan-out. Each receiver then gets all
+/// of them at once, which is faster because a delivery mostly waits for the receiver's state to be loaded into the CPU
+/// cache.
 struct FanOut {
     /// Identifies the publisher, whose messages must stay in order and to which backpressure applies.
     struct Origin: Equatable {
@@ -24,7 +25,8 @@ struct FanOut {
     static let bytesMax = 16 * 1024
 
     let origin: Origin
-    /// `MessageRecord`s, each preceded by its length in four bytes: the largest would not fit a variable byte integer.
+    /// `MessageRecord`s, each preceded by its length in four bytes. A variable byte integer could not hold the length
+    /// of the largest record.
     var records: ByteBuffer
     var count = 1
     let receivers: [CrossShardBuffer.Receiver]
@@ -66,9 +68,9 @@ struct FanOut {
 /// These messages wait in one queue, so that messages on one topic stay in order, whoever sent them. Later messages of
 /// the same publisher wait behind them. All other messages overtake them.
 extension Delivery {
-    /// The most receivers that get a message at once, which costs less than delivering in turns. The lower limit
-    /// applies when memory must be allocated for each receiver: while some do not read, and at QoS 1 and 2, where
-    /// messages are kept until they are acknowledged.
+    /// The upper and lower limits on how many receivers get a message at once, which costs less than delivering in
+    /// turns. The lower limit applies when memory must be allocated for each receiver: while some clients are not
+    /// reading, and at QoS 1 and 2, where messages are kept until they are acknowledged.
     static let receiversAtOnceMax = 2048
     static let receiversAtOnceMin = 128
 
@@ -154,7 +156,7 @@ extension Delivery {
     /// Whether publishers should wait.
     var isFull: Bool { self.fanOutWork > Self.workMax }
 
-    /// Delivers until `end`, but at least to one receiver.
+    /// Delivers waiting fan-outs until the deadline `end`, but always serves at least one receiver.
     func deliverFanOuts(until end: NIODeadline) {
         // A stopping shard calls this before it disconnects its clients.
         if self.shard.isStopping { self.closeInbox() }

@@ -38,7 +38,8 @@ extension Delivery {
         return self.annotated(message, &origin)
     }
 
-    /// Records a peer's message in `TakenMessages`. For a retransmission, it adds whether the original arrived here.
+    /// Records a peer's message in `TakenMessages`. For a retransmission, the returned message's origin also says
+    /// whether the first transmission arrived here.
     func checkOrigin(_ message: MessageView) -> MessageView {
         guard var origin = MessageOrigin(message.origin) else { return message }
         // A group's message may go to another member each time.
@@ -67,8 +68,8 @@ extension Delivery {
         return message
     }
 
-    /// Whether a session must skip a retransmitted or redirected message, because it has it already or is not meant to
-    /// get it.
+    /// Whether a session must skip a retransmitted or redirected message, because the session already has the message
+    /// or is not an intended receiver.
     func shouldSkip(_ message: MessageView, _ session: Session) -> Bool {
         guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
         if let redirection = Redirection(origin) {

@@ -74,8 +74,8 @@ extension Delivery {
             outcome.conclude(context, source: source)
             return outcome
         }
-        // A redirected message may never reach the migration's source, and the session's ledger removes the duplicate
-        // if it does.
+        // A redirected message may never reach the migration's source, so sessions must not refuse it. If it does reach
+        // the source, the session's ledger removes the duplicate.
         if context.isFromLaggingPeer, message.id.isPresent, message.isRedirected { context.isFromLaggingPeer = false }
         self.publishSerial &+= 1
         self.beginMessage()
@@ -155,7 +155,7 @@ extension Delivery {
         self.finish(message, &context)
     }
 
-    /// Passes a route on to its shard if that is another one, and otherwise looks up its session.
+    /// Passes the message on to the route's shard if that is another shard. Otherwise looks up the route's session.
     ///
     /// - Returns: the session, if it belongs to this shard and is to get the message.
     @inline(__always)
@@ -222,7 +222,8 @@ extension Delivery {
                 self.shard.journal.awaitedShards |= bit
             }
         }
-        // The other shard's own request to stall would come after many more messages have been read.
+        // Stall the publisher here, because a request from the other shard would arrive only after many more messages
+        // have been read.
         if context.touchedShards == 0, receiver.qos != .atMostOnce, self.pressure.has(.slow, for: message),
             context.stall == nil
         {
@@ -358,8 +359,8 @@ extension Delivery {
             // Linked peers have already received a retained message from `forwardToAllPeers`. An absent peer will get
             // the value when the retained stores are synchronized, but its persistent sessions would miss the message.
             if message.retain, message.groups.count == 0, outlet.takesAllRetained { return }
-            // Several filters of a peer may match. It gets one copy and matches again itself. The first filter may ask
-            // for a lower QoS than the others, so the message keeps its own.
+            // Several filters of a peer may match. The peer gets one copy and matches the topic again itself. The first
+            // filter may ask for a lower QoS than the others, so the message then keeps its published QoS.
             self.append(message, qos: isOnly ? self.qos(of: message, for: receiver) : message.qos, to: outlet)
         case .allPeers:
             // Absent peers get the value later, when the retained stores are synchronized.

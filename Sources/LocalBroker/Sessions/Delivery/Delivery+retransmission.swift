@@ -61,8 +61,9 @@ extension Delivery {
         self.forwardToAllPeers(message, &context)
     }
 
-    /// Sends a group's message to a peer or to a member that has arrived since the restart, unless a local member
-    /// already received it. That is known only with the strategy `local`, which prefers this node's members.
+    /// Sends a group's message to a peer or to a member that has arrived since the restart, unless a local member has
+    /// already received it. A local member is known to have received it only with the strategy `local`, which prefers
+    /// this node's members.
     private func shareRetransmission(
         _ message: MessageView,
         group: UInt32,

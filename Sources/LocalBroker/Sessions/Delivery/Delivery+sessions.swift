@@ -42,7 +42,7 @@ extension Delivery {
         {
             return
         }
-        // An imported session has had the other broker's retained messages, or has them in its queue.
+        // An imported session has already received the other broker's retained messages, or has them in its queue.
         if message.stamp != 0, session.state.importMark != 0, !session.isBridge, message.isImportedValue() { return }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
         if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce, !session.hasBeenSent(message.id) {

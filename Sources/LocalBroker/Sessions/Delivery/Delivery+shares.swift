@@ -4,7 +4,8 @@ import Synchronization
 
 /// Shared subscriptions: one member of a group gets each message. (MQTT 5, section 4.8.2)
 extension Delivery {
-    /// Chooses which member of a group gets the current message. It may be a peer, which then chooses one of its own.
+    /// Chooses which member of a group gets the current message. The result may be a peer, which then chooses one of
+    /// its local members.
     @inline(__always)
     func chooseMember(ofGroup number: UInt32, _ makeRequest: @autoclosure () -> ShareChooser.Request) -> Route? {
         let members = self.reader.members(ofGroup: number)
@@ -80,7 +81,7 @@ extension Delivery {
     {
         guard route.subscriber.isGroup else { return self.deliverToPeer(message, by: route, &context) }
         let group: UInt32 = route.subscriber.slot
-        // A peer names the share groups that a message is for, so a peer's message without names is for no group.
+        // A peer names the share groups that a message is for. If it names none, no group gets the message.
         guard context.scope != .clients,
             let member: Route = self.chooseMember(ofGroup: group, self.shareRequest(message, context))
         else { return }
@@ -199,8 +200,8 @@ extension Delivery {
         }
     }
 
-    /// Delivers a message that a peer sent for groups with members here. If a group has none left here, this node
-    /// chooses a member elsewhere.
+    /// Delivers a message that a peer sent for groups with members on this node. If a group no longer has a local
+    /// member, this node chooses a member on another node.
     ///
     /// - Parameter isOwnFirst: whether local members are preferred. It is false for a message that this node reassigns.
     /// - Returns: what must happen before the peer may delete the message.

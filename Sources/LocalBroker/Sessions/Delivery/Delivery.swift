@@ -59,7 +59,7 @@ final class Delivery {
 
     @exclusivity(unchecked) var matches = RouteMatches()
     var receivers: [CrossShardBuffer.Receiver] = []
-    /// Further subscription identifiers of the receivers: linked lists, see
+    /// The further subscription identifiers of the receivers, as linked lists that start at
     /// `CrossShardBuffer.Receiver.furtherIdentifiers`.
     var joinedIdentifiers: [(identifier: UInt32, next: UInt32)] = []
     /// The peers that get the message for one of their group members, each with the group's number.
@@ -150,8 +150,9 @@ final class Delivery {
         message.id = self.lastID
     }
 
-    /// The number under which the current message is stored for a session. All sessions of the shard share it, except
-    /// those that already have a higher one, because numbers must increase within a session's queue.
+    /// The number under which the current message is stored for a session. The shard's sessions share one number. A
+    /// session whose queue already has that number or a higher one gets a new number, because numbers must increase
+    /// within a queue.
     func storedNumber(for session: Session) -> UInt64 {
         if self.storedMessage == 0 { self.record = nil }
         if self.storedMessage <= session.state.queue.lastMessage {

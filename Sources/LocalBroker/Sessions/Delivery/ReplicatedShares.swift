@@ -7,10 +7,10 @@ struct ReplicatedShares {
     private var groups: Set<FilterKey> = []
     /// For each member of the `groups`, the number of its last message in the replica.
     private var lastMessages: [ClientID: UInt64] = [:]
-    /// QoS 2 messages for other groups, each preceded by its length; nil once they are released. They were meant for
-    /// members without persistent sessions. They wait until the other nodes' routes show where there are members, and
-    /// until the primary is known to be dead, because a running primary gets them too. Their size is bounded by the
-    /// backlogs that other nodes keep for the primary.
+    /// QoS 2 messages for groups without a member in the replica, each preceded by its length; nil once they are
+    /// released. These messages were meant for members without persistent sessions. They wait until the other nodes'
+    /// routes show where there are members, and until the primary is known to be dead, because a running primary gets
+    /// them too. Their size is bounded by the backlogs that other nodes keep for the primary.
     private var withheld: ByteBuffer? = ByteBuffer()
 
     mutating func add(_ state: SessionState, of clientID: ClientID) {

@@ -2,8 +2,8 @@ import NIOCore
 import Protocol
 
 extension Shard {
-    /// Makes a message its topic's retained one, or clears the topic if the message has no payload. [MQTT-3.3.1-5],
-    /// [MQTT-3.3.1-6]
+    /// Stores a message as its topic's retained value, or clears the topic if the message has no payload.
+    /// [MQTT-3.3.1-5], [MQTT-3.3.1-6]
     ///
     /// A client's message gets its timestamp here, by which every node orders it.
     ///
@@ -24,8 +24,8 @@ extension Shard {
             : self.store(message, in: self.shared.retained, origin: isOwn ? .client : .peer, writer: writer)
         switch outcome {
         case .stored:
-            // Some subscribers get a retransmission or a lagging peer's message only through another node, and none
-            // gets it at QoS 0.
+            // Some subscribers get a retransmission or a lagging peer's message only through another node, and a
+            // subscriber at QoS 0 does not get it at all.
             if isFromPeer, message.isRetransmitted || isFromLaggingPeer { self.retainedCatchUp.onRepaired(message) }
             return true
         case .superseded:
@@ -37,11 +37,11 @@ extension Shard {
         }
     }
 
-    /// How often to retry with a new timestamp if another message was stored first.
+    /// How many times to retry with a new timestamp if another message was stored first.
     static let stampsMax = 8
 
-    /// Retains a message that is published here, with a stamp above the topic's last value. This node's clock alone may
-    /// not reach that, if another node's clock was ahead.
+    /// Retains a message that is published here, with a timestamp above that of the topic's last value. This node's
+    /// clock alone may give a lower timestamp, if another node's clock was ahead.
     @discardableResult
     func storeOwn(
         _ message: inout MessageView,

@@ -1,4 +1,5 @@
-/// Since when a session's subscriptions have received the QoS 2 messages of peers, as numbers of `TakenMessages`.
+/// Records when each of a session's subscriptions began to receive the QoS 2 messages of peers. A start is expressed as
+/// a message number of `TakenMessages`.
 ///
 /// A publisher's retransmission is a duplicate only for subscriptions that existed when the first copy arrived.
 struct SubscriptionStarts: Sendable {
@@ -23,7 +24,7 @@ struct SubscriptionStarts: Sendable {
         }
     }
 
-    /// Adds a filter of another copy of the session, which has received its messages until now.
+    /// Adds a filter from another copy of the session, with the start that the filter had in that copy.
     mutating func add(_ filter: FilterKey, of other: SubscriptionStarts) {
         self.add(filter.bytes, after: other.later[filter] ?? other.first)
     }

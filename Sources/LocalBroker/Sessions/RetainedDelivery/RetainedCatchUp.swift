@@ -15,7 +15,7 @@ final class RetainedConflicts: Sendable {
 /// After a network partition, values arrive in any order: in backlogs, in merged queues, and as repairs of the retained
 /// store. All of those messages are delivered as usual, and the value that won follows once the topic is quiet.
 ///
-/// A queue can also outlive every store that had one of its values. The store then adopts that value.
+/// A queued value can also outlive every retained store that had it. This node's store then adopts the queued value.
 ///
 /// Owned by the shard's event loop.
 final class RetainedCatchUp {

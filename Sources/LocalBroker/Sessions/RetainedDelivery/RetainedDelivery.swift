@@ -90,8 +90,8 @@ extension Shard {
         )
     }
 
-    /// Records how far the first subscription's retained messages were sent or queued. This is stored in one step with
-    /// the queued ones.
+    /// Records how far the first subscription's retained messages have been sent or queued. The position is stored
+    /// atomically with the queued messages.
     func advanceReplay(of session: Session, to cursor: RetainedCursor?) {
         guard let replay = session.state.retained.first else { return }
         if let cursor {

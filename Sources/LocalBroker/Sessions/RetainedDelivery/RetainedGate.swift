@@ -4,8 +4,8 @@ import Synchronization
 
 /// Holds a connection's live messages until its retained messages have been sent. Owned by the shard's event loop.
 ///
-/// It holds only messages that would be lost with the connection anyway. The others must be in the session's queue,
-/// which is stored and migrates: see `Shard.queueRetained`.
+/// The gate holds only messages that would be lost with the connection anyway. All other messages must be in the
+/// session's queue, which is stored and migrates: see `Shard.queueRetained`.
 final class RetainedGate {
     /// Subscriptions that may match live messages already, although SUBACK is still waiting for storage or peers.
     struct Pending {
@@ -88,8 +88,9 @@ final class RetainedGate {
         return exchange(&self.messages, with: SessionQueue())
     }
 
-    /// Calls `body` with the value to replay for a topic, if there is one. The store's value may be newer than held
-    /// updates, and the client must not see the topic go back in time, so the oldest of those takes its place.
+    /// Calls `body` with the value to replay for a topic, if there is one. The store's value may be newer than the
+    /// updates that the gate holds. The client must not see the topic go back in time, so the oldest held update is
+    /// then replayed instead.
     func withOldestValue(of stored: MessageView, _ body: (MessageView) -> Void) {
         guard !self.firstUpdates.isEmpty, let position = self.firstUpdates[[UInt8](stored.topic)] else {
             return body(stored)
@@ -97,7 +98,8 @@ final class RetainedGate {
         let messages: SessionQueue = self.messages
         messages.withBytes(of: messages.entry(position)) { record in
             guard var update = MessageRecord.read(record), update.stamp < stored.stamp else { return body(stored) }
-            // The held update is sent again later, so this copy has no identity that would make that one a duplicate.
+            // The held update is sent again later. This copy has no identity, so that the later send is not dropped as
+            // a duplicate.
             update.id = .absent
             if !update.payload.isEmpty { body(update) }
         }

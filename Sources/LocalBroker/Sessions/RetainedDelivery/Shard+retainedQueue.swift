@@ -1,8 +1,8 @@
 import NIOCore
 import Protocol
 
-/// The retained messages that were queued ahead of live ones. The session's queue may exceed its limits by this much,
-/// so that they displace no live message.
+/// The number and size of the retained messages that were queued ahead of live ones. The session's queue may exceed its
+/// limits by these amounts, so that the retained messages displace no live message.
 struct RetainedCredit: Sendable {
     var bytes: Int = 0
     var count: Int32 = 0

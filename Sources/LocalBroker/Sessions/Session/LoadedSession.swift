@@ -83,8 +83,8 @@ struct LoadedSession: Sendable {
         return identifiers
     }
 
-    /// Decides whether the next message is loaded into memory, of which waiting messages may take `memory` bytes. If
-    /// so, the message is counted.
+    /// Decides whether the next message is loaded into memory, and counts the message if so. Waiting messages may use
+    /// up to `memory` bytes.
     mutating func takes(_ stored: Stored.Delivery, memory: Int) -> Bool {
         let mayBeInFlight: Bool = self.possiblySent.count > 0 && self.possiblySent.reach > 0
         guard self.memory < memory || mayBeInFlight else { return false }

@@ -37,7 +37,7 @@ struct PublisherReceipts {
         }
         switch match {
         case .same: return true
-        // An imported receipt has no fingerprint, nor has one from release 0.6.0 or earlier.
+        // Imported receipts, and receipts from release 0.6.0 or earlier, have no fingerprint.
         case .unknown, .abandoned: if packet.isRepeated { return true }
         case .different: break
         }
@@ -49,8 +49,8 @@ struct PublisherReceipts {
 
     @inline(never)
     func onRelease(_ packetID: UInt16) {
-        // Only a bridge drops its unresumed receipts. A remote broker retransmits everything first, whereas a client
-        // may do so later, after a timeout.
+        // Only a bridge drops its unresumed receipts. A remote broker retransmits everything before it sends a new
+        // message, whereas a client may retransmit later, after a timeout.
         if self.session.state.fingerprints?.onRelease(packetID) == true, self.session.isBridge {
             for stale in self.session.state.fingerprints?.unresumed ?? [] {
                 self.session.state.fingerprints?.remove(stale)

@@ -10,9 +10,9 @@ import NIOCore
 /// exchange with another copy of the session. Each receipt therefore has a *fingerprint*, a hash of the topic and
 /// payload, and a message with another fingerprint replaces the receipt.
 ///
-/// The DUP flag cannot identify a retransmission. MQTT.js and some brokers omit it from retransmissions, and a new
-/// message has it if its first transmission went elsewhere. `PublisherReceipts` consults it only where fingerprints are
-/// inconclusive.
+/// The DUP flag cannot identify a retransmission. MQTT.js and some brokers omit the flag from retransmissions, and a
+/// message that is new here has the flag if its first transmission went elsewhere. `PublisherReceipts` consults the
+/// flag only where fingerprints are inconclusive.
 struct ReceiptFingerprints: Sendable {
     enum Match: Equatable {
         case unknown

@@ -96,13 +96,14 @@ final class Session {
     /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
     /// needs no exclusivity check, because every access is a single load or store.
     @exclusivity(unchecked) var mayBeReplaying: Bool = true
-    /// Whether the connection subscribes to topics of `--failover-replay`, and the last message of the current stream
-    /// that it was given. Every access is a single load or store.
+    /// `followsReplay` is set if the connection subscribes to topics of `--failover-replay`. `lastDelivered` is the
+    /// last message of the current stream that the connection was given. Every access is a single load or store.
     @exclusivity(unchecked) var followsReplay: Bool = false
     @exclusivity(unchecked) var lastDelivered: MessageID = .absent
     /// The client's connection; nil while it is offline. Every access is a single load or store.
     @exclusivity(unchecked) var connection: Connection?
-    /// The last publish that reached this session, and the index of its receiver. They merge overlapping subscriptions.
+    /// The serial number of the last publish that reached this session, and the index of the session's receiver for it.
+    /// Together they let overlapping subscriptions share one delivery.
     var lastPublish: UInt64 = 0
     var lastReceiver = 0
     /// How many QoS 1 and 2 messages may be in flight to the client.
@@ -144,7 +145,7 @@ final class Session {
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
     /// Decides which messages the session accepts while it migrates between nodes.
     var cutover: MigrationCutover?
-    /// Receives a queue in pages while its claim is open.
+    /// Receives another node's queue in pages while the session's claim is open.
     var sink: PageSink?
     /// Called once if a client of this node asks for the session while it is migrating to another node.
     var onWanted: (() -> Void)?
@@ -167,7 +168,7 @@ final class Session {
     /// has told `JobDispatcher` of the member's latest job.
     var isWatchedMember: Bool = false
     var hasUnofferedJobs: Bool = false
-    /// How much of the oldest messages `QueueFullPolicy.dropOldest` has yet to drop.
+    /// The number and size of the oldest messages that `QueueFullPolicy.dropOldest` has yet to drop.
     var displacement: (count: Int, bytes: Int) = (0, 0)
     /// When `ExpiredMessages` may search the queue again; `distantFuture` during a search.
     var nextExpirySearch: NIODeadline = .distantPast
@@ -232,7 +233,8 @@ struct ShardTransferRequest: Sendable {
     var requester: SessionRequester
     /// Another node adopts or merges the session, and no client has connected.
     var isTransfer: Bool = false
-    /// Limits further reads from the old connection. A read that is already awaited can take up to 8 s.
+    /// How much longer the transfer may keep reading from the old connection. A wait for a read that has already begun
+    /// can take up to 8 s.
     var readMillisecondsLeft: Int = 20
     /// Called on the session's shard with its state; nil if the session has ended or is discarded.
     var reply: @Sendable (SessionState?) -> Void

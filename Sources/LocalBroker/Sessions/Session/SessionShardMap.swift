@@ -32,9 +32,9 @@ final class SessionShardMap: Sendable {
         self.state.withLock { $0.entries.reserveCapacity(count) }
     }
 
-    /// Makes `shard` the owner of the client's session, unless that belongs to another user. A client can choose any
-    /// client ID, and must not be able to end another user's session that way. Any client can take over a session that
-    /// has no user.
+    /// Makes `shard` the owner of the client's session, unless the session belongs to another user. A client can choose
+    /// any client ID, and must not be able to end another user's session that way. Any client can take over a session
+    /// that has no user.
     ///
     /// - Parameter isClaiming: the session is also claimed from other nodes, and `settle` must follow.
     /// - Returns: the new owner and the previous one, if any; nil if the session belongs to another user.

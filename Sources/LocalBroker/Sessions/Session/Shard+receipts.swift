@@ -8,8 +8,8 @@ import Synchronization
 /// peers have it too. After a restart, a retransmitted message therefore goes to the peers again: some may get it
 /// twice, but none misses it.
 extension Shard {
-    /// No message has this packet identifier. A receipt with it says that the peers have the messages of all the
-    /// session's other receipts.
+    /// A packet identifier that no message can have. A stored receipt with this identifier means that the peers have
+    /// the messages of all the session's other receipts.
     static let confirmationID: UInt16 = 0
 
     // MARK: Offline clients

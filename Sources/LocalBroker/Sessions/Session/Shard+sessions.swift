@@ -133,7 +133,7 @@ extension Shard {
         }
     }
 
-    /// - Parameter isKnown: the client has been told of the session before; nil for the same value as `isPresent`.
+    /// - Parameter isKnown: whether the client has been told of the session before. If nil, `isPresent` is used.
     private func onArrived(
         _ session: Session,
         _ connection: Connection,
@@ -144,8 +144,8 @@ extension Shard {
     ) {
         session.state.expirySeconds = request.expirySeconds
         session.state.userName = request.userName.map { UserName($0) }
-        // Only with replication must a new session receive messages that were acknowledged while its client's old
-        // session could not be found.
+        // A new session needs retransmitted messages only if it may replace an old session that could not be found.
+        // That case requires replication and a CONNECT without Clean Start.
         if !isPresent, request.isCleanStart || self.shared.storage?.hasReplicas != true {
             session.state.needsNoRepeated = true
         }
@@ -380,8 +380,8 @@ extension Shard {
         }
     }
 
-    /// Applies a session's last route changes. Calls `body` once no message can arrive by the old routes, so that it
-    /// can hand over the session or `forget` it.
+    /// Applies a session's last route changes. Calls `body` once no message can arrive by the old routes, so that
+    /// `body` can hand over the session or pass it to `forget`.
     func retire(_ session: Session, _ operations: [RouteOperation], _ body: @escaping (Session) -> Void) {
         let bound = NIOLoopBound((session: session, body: body), eventLoop: self.eventLoop)
         let mailbox = self.shared.mailboxes[self.index]

@@ -5,8 +5,8 @@ import Protocol
 extension Shard {
     /// Stores a session's current state, or deletes it from storage if it ends with its connection.
     ///
-    /// A session with a tail stays in the storage until it ends, even if its expiry is 0. A later process then drops
-    /// it.
+    /// A session with a tail stays in storage until it ends, even if its expiry interval is 0. If the process ends
+    /// first, the next process drops the session.
     ///
     /// - Parameter disconnectedAt: by the broker's clock; 0 while the client is connected.
     func storeSession(_ session: Session, disconnectedAt: UInt64) {
@@ -63,7 +63,7 @@ extension Shard {
 
     /// Removes a session from the storage.
     ///
-    /// - Parameter hasEnded: false if it continues elsewhere.
+    /// - Parameter hasEnded: false if the session continues elsewhere.
     func forgetStored(_ session: Session, hasEnded: Bool = true) {
         guard session.state.storedNumber != 0 else { return }
         if hasEnded { self.reconciler.onEnded(session, storedAs: session.state.storedNumber) }
@@ -78,7 +78,7 @@ extension Shard {
         session.state.isConfirmationStored = false
     }
 
-    /// - Parameter cursor: how far its retained messages have been sent; nil if none are left.
+    /// - Parameter cursor: how far the subscription's retained messages have been sent; nil if none are left.
     func storeSubscription(
         _ filter: [UInt8],
         _ held: HeldSubscription,
@@ -114,7 +114,7 @@ extension Shard {
 
     /// Installs a session that an earlier process has stored. The caller starts its timer.
     ///
-    /// - Returns: its routes.
+    /// - Returns: the session's routes.
     func adopt(_ loaded: LoadedSession, location: SessionShardMap.Location) -> [RouteOperation] {
         let session = self.makeSession(loaded.clientID, location: location, phase: .present)
         session.state = loaded.state

@@ -9,12 +9,13 @@ import Synchronization
 /// The tail is read in pages as the client consumes the earlier messages. A connected client will soon consume its
 /// messages, so more of them stay in memory than for an offline one.
 extension Shard {
-    /// How many times more memory a connected client's messages may take. This leaves room for bursts from many
+    /// A connected client's messages may use this many times `queueMemoryBytes`. This leaves room for bursts from many
     /// publishers.
     private static let connectedFactor = 256
-    /// How many times `queueMemoryBytes` a page for a connected client may take.
+    /// A page for a connected client may use this many times `queueMemoryBytes`.
     private static let pageFactor = 4
-    /// A queue up to this size is not worth a read when its client returns.
+    /// A queue up to this size is not evicted from memory, because the saving would not justify a read when its client
+    /// returns.
     private static let residentBytesMax: Int = 4 * 1024
 
     /// Whether the next message for a stored session belongs to its tail.
@@ -39,7 +40,7 @@ extension Shard {
         return min(configured, budget.queueBytes(sessions: self.sessions.count * self.shared.shardCount))
     }
 
-    /// Memory is short, so the queues of offline sessions stay only on disk.
+    /// Moves the queues of offline sessions out of memory, because memory is short. They stay on disk.
     func spillOfflineQueues() {
         for session in self.sessions.values where session.connection == nil && session.phase == .present {
             self.shrinkQueue(of: session)
@@ -52,8 +53,8 @@ extension Shard {
         session.state.queue.moveToTail(memory: self.offlineQueueBytes)
     }
 
-    /// Frees the memory of an offline session's queue once it is stored. Thousands can arrive from another node at
-    /// once.
+    /// Frees the memory of an offline session's queue once the queue is stored, because thousands of sessions can
+    /// arrive from another node at once.
     func evictQueue(of session: Session) {
         guard session.state.storedNumber != 0, session.state.queue.waitingMemory > Self.residentBytesMax else { return }
         self.whenStored {
@@ -113,8 +114,8 @@ extension Shard {
             TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax) { page in
                 mailbox.post(
                     .command { shard in
-                        // A read can precede replication. After a failover, the publisher would repeat a forwarded
-                        // message.
+                        // A page can be read before it is replicated. If a bridge forwarded a QoS 2 message then, the
+                        // publisher's retransmission after a failover would duplicate it.
                         let awaitsReplica: Bool =
                             bound.value.isBridge && shard.shared.storage?.hasReplicas == true
                             && page.contains { $0.delivery.qos == QoS.exactlyOnce.rawValue }

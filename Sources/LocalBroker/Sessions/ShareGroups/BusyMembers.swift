@@ -1,7 +1,8 @@
 import NIOCore
 import Synchronization
 
-/// The connected members of this node that have enough jobs for now. `JobDispatcher` gives them no further ones.
+/// The connected share group members on this node that have enough jobs (messages of their groups) for now.
+/// `JobDispatcher` gives them no further jobs.
 ///
 /// Safe on any thread.
 final class BusyMembers: Sendable {
@@ -110,7 +111,8 @@ final class BusyMemberWatch {
     }
 
     private func review() {
-        // The oldest members come first, so the change for one that has reused a slot is applied last.
+        // Members are in the order of their arrival. If a new member has reused a slot, its change is therefore applied
+        // last.
         var changes: [(member: SubscriberID, entry: BusyMembers.Entry?)] = []
         for var member in exchange(&self.members, with: []) {
             let session: Session = member.session

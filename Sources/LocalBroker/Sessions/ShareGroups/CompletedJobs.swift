@@ -7,7 +7,8 @@ import Synchronization
 /// If a node fails while it passes a job on, both its replica and the next node have the job. Nodes therefore exchange
 /// these lists during an outage, and do not begin the delivery of a job that is listed.
 ///
-/// Within this node, a job also counts while it is in flight on an open connection. It cannot move until that closes.
+/// Within this node, a job also counts as completed while it is in flight on another open connection, because the job
+/// cannot move until that connection closes.
 final class CompletedJobs: Sendable {
     private struct State {
         /// The jobs that this node's members have received, oldest first.

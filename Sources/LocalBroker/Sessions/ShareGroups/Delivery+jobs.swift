@@ -106,7 +106,8 @@ extension Delivery {
         }
     }
 
-    /// Gives a job to a member. This tick's promises cover it, even if the member's session is not persistent.
+    /// Gives a job to a member. This tick's `StoragePromise` and `PeerPromise` cover the job, even if the member's
+    /// session is not persistent.
     func move(_ job: MessageView, to member: Route, ofGroup group: UInt32, key: UInt32) {
         var member: Route = member
         if member.subscriber.isPeer { member.options.isPersistent = true }

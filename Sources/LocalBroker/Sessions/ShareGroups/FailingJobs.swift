@@ -4,12 +4,12 @@ import Protocol
 import Support
 import Synchronization
 
-/// The jobs that members of this node were working on when they disconnected. A job for which that happens repeatedly
-/// is probably crashing them, so it is retried with a growing delay.
+/// The jobs that members of this node were working on when they disconnected. If members repeatedly disconnect during
+/// the same job, the job is probably crashing them, so it is retried with a growing delay.
 ///
 /// Safe on any thread.
 final class FailingJobs: Sendable {
-    /// How often a job is retried without a delay, because disconnects have other causes too.
+    /// How many times a job is retried without a delay, because disconnects have other causes too.
     private static let immediateRetries: Int = 2
     private static let firstDelay: TimeAmount = .seconds(5)
     private static let delayMax: TimeAmount = .hours(1)
@@ -17,7 +17,7 @@ final class FailingJobs: Sendable {
     private let attempts: Mutex<AttemptCounts> = Mutex(AttemptCounts())
     /// The jobs that have had their one early retry.
     private let earlyRetries: Mutex<AttemptCounts> = Mutex(AttemptCounts())
-    /// The end of the last delay, so that other jobs normally take no lock.
+    /// When the last delay ends. After that time, checking a job takes no lock.
     private let lastDue: Atomic<UInt64> = Atomic(0)
 
     @inline(__always)
@@ -37,7 +37,7 @@ final class FailingJobs: Sendable {
     }
 
     /// Whether a job may be retried early. A member that crashes for another reason causes harmless jobs to be delayed,
-    /// so each of them gets one early attempt once the member completes messages again.
+    /// so each delayed job gets one early attempt once the member completes messages again.
     fileprivate func allowsEarlyRetry(of key: UInt64, now: NIODeadline) -> Bool {
         self.earlyRetries.withLock { $0[key] == nil && $0.add(key, now: now).count == 1 }
     }
@@ -82,8 +82,8 @@ extension Broker {
     }
 }
 
-/// A delayed job stays in its session like a message in flight, so that it is stored and moves with the session. The
-/// window grows by one meanwhile.
+/// Withholds delayed jobs from a connection. A withheld job stays in its session like a message in flight, so that it
+/// is stored and moves with the session. The session's window grows by one for each withheld job.
 extension Connection {
     private static let withheldMax: Int = 64
     /// How many messages may overtake a withheld job. The queue stops if too many messages overtake one in flight.

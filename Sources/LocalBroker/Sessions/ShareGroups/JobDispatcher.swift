@@ -54,7 +54,8 @@ final class JobDispatcher {
 
     // MARK: Events
 
-    /// The session is offline, or its client may no longer read some of its groups.
+    /// Checks which of a session's jobs must move, because the session is offline or its client may no longer read some
+    /// of its groups.
     ///
     /// - Parameter number: stored jobs up to this one must not move.
     func review(_ session: Session, after number: UInt64 = 0) {

@@ -1,9 +1,9 @@
 /// Decides when a member that is kept busy by new jobs accepts older ones from offline members. A value without I/O or
 /// clock.
 ///
-/// A turn begins when the member has been sent everything that was waiting after its last moved job, so a member that
-/// is stuck gets none. It admits as many jobs as the member has taken meanwhile, which gives the older jobs half of its
-/// time.
+/// A turn begins when the member has been sent every message that was waiting after it was last given a moved job, so a
+/// stuck member gets no turn. A turn admits as many older jobs as the member has been sent messages in the meantime,
+/// which gives the older jobs half of the member's time.
 struct OlderJobTurns {
     private static let countMax: Int = 512
 

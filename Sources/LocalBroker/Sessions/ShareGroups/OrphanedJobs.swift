@@ -5,7 +5,8 @@ import Synchronization
 /// Keeps the jobs of a stored session that has ended until `JobDispatcher` has given them to other members.
 ///
 /// The queue may be deep, so it is not copied. The session's row is renamed to a reserved client ID, under which it is
-/// replicated and migrated like any offline session. It keeps its shared subscriptions, but without routes.
+/// replicated and migrated like any offline session. The renamed session keeps its shared subscriptions, but has no
+/// routes.
 ///
 /// Confined to the shard's event loop.
 struct OrphanedJobs {
@@ -25,8 +26,8 @@ struct OrphanedJobs {
             return false
         }
         if session.jobsInTransit != nil || session.state.queue.tail.count > 0 { return true }
-        // A promoted replica reassigns the jobs in memory at once, as it would otherwise delay them until their
-        // adoption.
+        // A promoted replica reassigns the jobs in memory at once. Otherwise they would wait until a node had adopted
+        // its sessions.
         return self.shard.shared.configuration.promotion == nil
             && session.state.queue.entries.contains(where: \.isMovableJob)
     }

@@ -1,7 +1,8 @@
 package import NIOCore
 import Synchronization
 
-/// What the cluster needs to keep wills ahead of later connections. For the link loop only.
+/// The interface through which the cluster keeps each will ahead of the messages of its client's later connections. For
+/// the link loop only.
 extension Broker {
     /// Gives wills identities and records connections from now on.
     ///

@@ -3,8 +3,9 @@
 /// At its capacity the log forgets the oldest entries, except those of clients that are connected to this node.
 /// Forgetting an entry can let a stale will through, but never suppresses a will.
 ///
-/// A *direct* entry is a connection to this node, or one that replaced it soon afterwards. A peer's *receipt* is the
-/// position up to which it has another node's direct entries (`ConnectionSelection`).
+/// An entry is *direct* if it is for a connection to this node, or for a connection that replaced such a connection
+/// soon afterwards. A peer's *receipt* is the position up to which the peer has another node's direct entries
+/// (`ConnectionSelection`).
 struct ConnectionLog: Sendable {
     struct Entry: Sendable {
         var epoch: UInt64
@@ -27,7 +28,7 @@ struct ConnectionLog: Sendable {
         let run: UInt64
     }
 
-    /// Longer than a working link takes to send a direct entry.
+    /// An upper bound on the time that a working link takes to send a direct entry.
     private static let sendingSeconds: Int = 10
 
     private let capacityMin: Int
@@ -64,7 +65,8 @@ struct ConnectionLog: Sendable {
         let knownEpoch: UInt64 = old?.epoch ?? (isLocal ? 0 : self.evictedEpoch)
         if connection.epoch > knownEpoch {
             self.serial += 1
-            // A peer's receipt covers every direct entry, so one that may be unsent must have a direct replacement.
+            // A peer's receipt covers every direct entry. If a direct entry may still be unsent, the entry that
+            // replaces it must be direct too.
             let mayBeUnsent: Bool =
                 old.map { $0.isDirect && nowSeconds - Int($0.notedAtSeconds) <= Self.sendingSeconds } ?? false
             let source: ConnectionPosition? = mayBeUnsent ? nil : source
@@ -102,8 +104,9 @@ struct ConnectionLog: Sendable {
 
     /// Forgets the connections that became known before this time, except those of clients that are connected here.
     ///
-    /// A peer can announce them again, but each node then keeps them long enough to end the exchange, so `evictedEpoch`
-    /// is not raised. Raising it would make this node ignore a peer whose clock is behind.
+    /// A peer can announce these connections again, but each node then keeps them long enough for the announcements to
+    /// stop, so `evictedEpoch` is not raised. Raising `evictedEpoch` would make this node ignore a peer whose clock is
+    /// behind.
     mutating func forget(notedBeforeSeconds limit: Int) {
         let old: [UInt64] = self.entries.filter { !$0.value.isLocal && Int($0.value.notedAtSeconds) < limit }.map(\.key)
         guard !old.isEmpty else { return }

@@ -3,14 +3,14 @@ import Synchronization
 
 /// Recognizes retained wills that a failover has delayed until after their device's return.
 ///
-/// A device that connects with a new client ID does not supersede its old will. Such a will belongs at the time of the
-/// failure, so it is dropped if another client has written its topic since.
+/// A device that connects with a new client ID does not supersede its old will. Such a will should have been published
+/// at the time of the failure, so it is dropped if another client has written its topic since.
 ///
 /// A value that the shard creates on demand. Confined to the shard's event loop.
 struct LateWills {
     let shard: Shard
 
-    /// Whether the will of a failed node's client must be dropped. Counts it if so.
+    /// Whether the will of a failed node's client must be dropped. A dropped will is counted as superseded.
     func drops(_ will: StoredWill, of session: Session?) -> Bool {
         let shared = self.shard.shared
         if let promoted = shared.configuration.promotion {
@@ -21,7 +21,7 @@ struct LateWills {
             return self.drops(will, in: store) { $0.isLocal ? promoted.lastContactStamp ?? promotedAt : promotedAt }
         }
         guard (session?.state.provisional?.willPostponedSeconds ?? 0) > 0 else { return false }
-        // The promoted replica has raised the floor to the time of its promotion.
+        // The promoted replica has raised the will's `stampFloor` to the time of the promotion.
         return self.drops(will, in: shared.retained) { _ in will.stampFloor }
     }
 

@@ -13,7 +13,7 @@ struct OpenConnection: Sendable {
 }
 
 extension AcceptedConnection {
-    /// The `ConnectionLog` entry that announces that a subscriber has received this connection's presumed will. Applied
-    /// to such an entry, it returns the connection.
+    /// The `ConnectionLog` entry that announces that a subscriber has received this connection's presumed will. The
+    /// `deliveryNotice` of such an entry is the original connection again.
     var deliveryNotice: AcceptedConnection { AcceptedConnection(client: ~self.client, epoch: self.epoch) }
 }

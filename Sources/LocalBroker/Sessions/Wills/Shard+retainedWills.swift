@@ -3,10 +3,12 @@ import Protocol
 /// Keeps a retained will from replacing a value that a later connection of its client has published.
 ///
 /// Such a will can have the higher timestamp, because a promoted replica uses its own clock. Timestamps alone order
-/// retained messages, so that all stores converge. The node that accepted the value therefore raises its timestamp.
+/// retained messages, so that all stores converge. The node that accepted the value therefore raises the value's
+/// timestamp.
 extension Shard {
-    /// Whether a will's timestamp may exceed that of a value that the will's node had not seen. That is impossible if
-    /// the timestamp directly follows the previous value's, unless the previous value was such a will too.
+    /// Whether a will's timestamp may exceed that of a value that the will's node had not seen. This cannot happen if
+    /// the will's timestamp directly follows the previous value's, unless the will is presumed or the previous value
+    /// was itself a will that may have overtaken another value.
     static func mayOvertake(_ will: MessageView, replacing old: RetainedEntry?) -> Bool {
         guard let old, !will.id.isPresumed, will.stamp <= old.stamp.skippingWills.rawValue else { return true }
         return old.withRecord { (record: UnsafeRawBufferPointer) -> Bool in MessageRecord.identity(of: record).isWill }

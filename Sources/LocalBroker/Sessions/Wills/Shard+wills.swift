@@ -54,8 +54,8 @@ extension Shard {
                 awaitsPeers = self.delivery.publish(dated, publisher: session).awaits.peers
             }
         }
-        // Keep the will stored until the peers have it, because no publisher would send it again. A stopping node need
-        // not, because it stores all unconfirmed messages in its outbox.
+        // Keep the will stored until the peers have it, because no publisher would send it again. A stopping node skips
+        // this step, because it stores all unconfirmed messages in its outbox.
         if awaitsPeers, !self.isStopping, let number: UInt64 = self.storeWithoutSession(will) {
             OutboxRouter(on: self).whenStoredOrConfirmed { self.store(.delete(.will(session: number))) }
         }

@@ -39,7 +39,8 @@ struct WillOrdering {
 
     /// While a member is absent, the timestamp of a will that is retained on the connection's will topic; otherwise 0.
     ///
-    /// A restart empties the registry, and the member may return with an older will from a clock that was ahead.
+    /// The connection's epoch must exceed this timestamp, because a restart empties the registry, and the member may
+    /// return with an older will from a clock that was ahead.
     private func stampOfRetainedWill(for connection: Connection) -> UInt64 {
         // The pointer does not leave the closure.
         guard self.shard.shared.reconciliation.retainsHistory.load(ordering: .relaxed),
@@ -51,7 +52,7 @@ struct WillOrdering {
     }
 
     /// Calls `body` once the client's earlier wills have been delivered on this node. If the connection is still open
-    /// then, it supersedes all others, and `body` must accept it.
+    /// then, it supersedes the client's other connections, and `body` must accept it.
     func accept(_ connection: Connection, of session: Session, _ body: @escaping () -> Void) {
         guard connection.isOpen, connection.epoch != 0 else { return body() }
         let accepted: AcceptedConnection = AcceptedConnection(session.clientID, epoch: connection.epoch)
@@ -105,8 +106,8 @@ struct WillOrdering {
         }
     }
 
-    /// Publishes the will unless the client reconnects in time. Subscribers on this side of the partition have not seen
-    /// it, and the client may have failed without this node's noticing.
+    /// Publishes the will unless the client reconnects in time. Subscribers on this side of the partition have not
+    /// received the will, and the client may have failed without this node noticing.
     private func publishWillUnlessReconnected(_ connection: Connection, of session: Session) {
         // A client with an assigned ID cannot be recognized when it returns.
         guard connection.connect.assignedClientID == nil else { return }
@@ -142,7 +143,7 @@ struct WillOrdering {
     }
 
     /// Disconnects the clients whose wills have become the retained values of these topics since they connected. This
-    /// covers a node that has restarted since it published a will, and so no longer announces that.
+    /// is needed if the node that published a will has since restarted, and so no longer announces the publication.
     func disconnectWillOwners(ofRetained stamps: [[UInt8]: UInt64]) {
         for session in self.shard.sessions.values where session.phase == .present {
             guard let connection = session.connection, let will: StoredWill = connection.will, will.retain,
@@ -153,8 +154,8 @@ struct WillOrdering {
         }
     }
 
-    /// Disconnects a client that subscribers regard as offline, because it announces itself again only when it
-    /// reconnects.
+    /// Disconnects a client that subscribers regard as offline, because the client announces that it is online only
+    /// when it reconnects.
     private func disconnectAfterWill(_ connection: Connection) {
         self.shard.logger.notice(
             "another node published the client's will during a network partition; disconnecting the client",
@@ -247,7 +248,7 @@ struct WillOrdering {
 
     // MARK: Queues
 
-    /// Whether a message is a superseded will, which the caller must drop. Counts it if so.
+    /// Whether a message is a superseded will, which the caller must drop. Such a will is counted in the statistics.
     ///
     /// - Parameter serial: ignore connections that became known after this position in the `ConnectionLog`.
     func drops(_ id: MessageID, asOf serial: UInt64 = .max) -> Bool {
@@ -256,7 +257,8 @@ struct WillOrdering {
         return true
     }
 
-    /// Whether a queued will is false, or was already superseded when its session was last merged. Counts it if so.
+    /// Whether a queued will must be dropped, because it is false or was already superseded when its session was last
+    /// merged. Such a will is counted in the statistics.
     func drops(_ id: MessageID, mergedAt epoch: UInt64) -> Bool {
         guard
             self.registry.isRefuted(id)

@@ -12,8 +12,8 @@ import Synchronization
 /// - Each connection has an *epoch*, which is higher than those of the client's earlier connections. A will's identity
 ///   consists of the client and that epoch, so it is the same on every node that publishes it.
 /// - The `ConnectionLog` has the latest known epoch of each client. Links announce a connection ahead of its messages.
-/// - A will is *superseded* if a later connection of its client is known. Each node drops such a will (`admit`). If it
-///   knows of none, it cannot have received that connection's messages either, and can route the will.
+/// - A will is *superseded* if a later connection of its client is known. Each node drops such a will (`admit`). A node
+///   that knows of no later connection cannot have received its messages either, and so can route the will.
 /// - A will is *presumed* if it is published without proof that its connection has ended, because its node is
 ///   unreachable. It is *false* if the connection is still open.
 ///
@@ -40,7 +40,7 @@ import Synchronization
 ///   handles devices that have meanwhile returned with another client ID.
 /// - After a network partition, a connection whose will was presumed takes a higher epoch, which supersedes the false
 ///   will. If a subscriber has already received it, the client is disconnected, so that it announces itself again.
-/// - If the log has forgotten a connection, a stale will can get through. A valid will is never dropped for that.
+/// - If the log has forgotten a connection, a stale will can get through, but a valid will is never dropped.
 ///
 /// Shared by all shards. `WillOrdering` applies the decisions on each of them.
 final class WillRegistry: Sendable {
@@ -75,7 +75,8 @@ final class WillRegistry: Sendable {
         }
     }
 
-    /// A connection that is still active this long after a later one became known has not been replaced by it.
+    /// A connection counts as the client's latest if it is still active this long after a later connection became
+    /// known.
     private static let outlivingSeconds: Int = 5
     /// How long connections are remembered. With all members present, an older connection has ended and its will has
     /// been handled long before this time.
@@ -240,7 +241,7 @@ final class WillRegistry: Sendable {
 
     // MARK: Wills
 
-    /// Whether a will may be routed. If so, its client's next connection waits for it.
+    /// Whether a will may be routed. If so, the client's next connection waits until the will has been delivered.
     ///
     /// - Parameter isOwn: this node publishes the will, rather than receiving it from a peer.
     func admit(_ will: MessageID, isOwn: Bool, nowSeconds: Int) -> Bool {
