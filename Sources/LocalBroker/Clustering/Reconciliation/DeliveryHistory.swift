@@ -5,7 +5,6 @@ import Protocol
 /// An acknowledgement stays true at every node, so histories merge by union, and forgetting any part of a history can
 /// only cause duplicates. In storage, a history is the union of its `DeliveryHistoryRow`s. New deliveries go into the
 /// last row, the *open* one. The earlier rows are *closed*, and change only when all rows are rewritten.
-/// changes, until all rows are rewritten.
 struct DeliveryHistory: Sendable {
     private static let rowRunsMax: Int = 64
     /// The open row is written with every batch, so it is closed while it is still small.
