@@ -7,7 +7,7 @@ import Support
 
 /// Starts and stops this node's bridges as their settings and `BridgePlacement` require.
 ///
-/// No message passes through it. Without bridges it has no task, and without peers no timer.
+/// No message passes through this service. It runs no task if there are no bridges, and no timer if there are no peers.
 package actor BridgeService {
     private enum Phase {
         case created
@@ -30,7 +30,7 @@ package actor BridgeService {
     private var peers: PlacementPeers = PlacementPeers()
     private var lastRunnerNumber: Int = 0
     private var health: [[UInt8]] = []
-    /// Each reload waits for the one before it.
+    /// The latest reload, which the next reload must wait for.
     private var lastReload: Task<Void, Never>?
     private var isReloading: Bool = false
 
@@ -163,7 +163,7 @@ package actor BridgeService {
         for bridge in self.bridges.values { bridge.runner?.setHealth(payloads) }
     }
 
-    /// Has no effect unless this node runs the bridge.
+    /// Moves a bridge's dead letters back to its queue. Has no effect unless this node runs the bridge.
     package func retryDeadLetters(of name: String) {
         self.bridges[name]?.runner?.retryDeadLetters()
     }
@@ -253,7 +253,8 @@ package actor BridgeService {
         }
     }
 
-    /// Only QoS 2 depends on a current result, so other bridges do not wait for a poll.
+    /// What is known about the other nodes that may run the bridge. Only a bridge with an outgoing QoS 2 rule needs a
+    /// current result, so other bridges do not wait for a poll.
     private func peerActivity(of name: String) async -> PeerActivity {
         guard let bridge: ManagedBridge = self.bridges[name] else { return PeerActivity() }
         if bridge.plan.rules.outgoing.filters.contains(where: { $0.qos == .exactlyOnce }) { await self.refreshPeers() }
@@ -320,7 +321,7 @@ package actor BridgeService {
         }
     }
 
-    /// The bridge, unless that runner is stopping or has stopped.
+    /// Returns the named bridge, or nil if the runner with this number is stopping or has stopped.
     private func activeBridge(_ name: String, runnerNumber: Int) -> ManagedBridge? {
         guard let bridge: ManagedBridge = self.bridges[name], bridge.runnerNumber == runnerNumber else { return nil }
         return bridge.runner != nil && bridge.stopping == nil ? bridge : nil

@@ -4,13 +4,13 @@ package import LocalBroker
 /// The state of one bridge on this node.
 package struct BridgeSnapshot: Sendable {
     package var name: String
-    /// Nil if the session is orphaned.
+    /// The bridge's settings; nil if the session is orphaned because its bridge is no longer configured.
     package var plan: BridgePlan?
     package var counters: BridgeCounters?
-    /// Nil unless this node runs the bridge.
+    /// The state of the remote connection; nil unless this node runs the bridge.
     package var runner: BridgeRunnerStatus?
-    /// Nil unless this node stores the session.
+    /// The state of the bridge's local session; nil unless this node stores that session.
     package var session: BridgeSessionStatus?
-    /// The dead letters that this node stores.
+    /// The number of the bridge's dead letters that this node stores.
     package var deadLetters: Int
 }

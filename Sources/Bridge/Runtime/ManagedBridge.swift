@@ -10,7 +10,7 @@ final class ManagedBridge {
     var placement: BridgePlacement
     var history: PeerActivityTracker = PeerActivityTracker()
     let counters: BridgeCounters = BridgeCounters()
-    /// Stays set until the runner has stopped, so that a successor's state messages follow this runner's.
+    /// The current runner. It stays set until it has stopped, so that the next runner's state messages follow its own.
     var runner: BridgeRunner?
     /// Identifies the runner in its callbacks.
     var runnerNumber: Int = 0

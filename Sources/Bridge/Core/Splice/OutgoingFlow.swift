@@ -6,8 +6,8 @@ import Protocol
 /// A message that must wait is held here, so that the acknowledgements behind it can still be read. QoS 0
 /// messages are held separately, and overtake the others.
 struct OutgoingFlow {
-    /// The state of the ping that precedes a message that is sent alone. The response shows that no earlier packet made
-    /// the remote broker close the connection.
+    /// The state of a ping that tests whether the connection is still open. The ping precedes a message that is sent
+    /// alone, and its response shows that no earlier packet made the remote broker close the connection.
     enum Probe: Equatable {
         case unsent
         case waiting(until: NIODeadline)
@@ -18,14 +18,15 @@ struct OutgoingFlow {
 
     /// When more bytes than this are held, the bridge applies backpressure to the local broker.
     private static let heldBytesHigh: Int = 1 << 20
-    /// When more bytes of QoS 0 messages than this are held, further ones are rejected, since no window limits them.
+    /// Further QoS 0 messages are rejected while the held ones exceed this many bytes, because no window limits QoS 0.
     private static let heldBytesMax: Int = 4 << 20
 
     let limits: RemoteLimits
     var handshakes: OutgoingHandshakes
     var rateLimiter: SendRateLimiter = SendRateLimiter()
     var probe: Probe = .unsent
-    /// The ping that follows a QoS 0 packet on trial, in place of an acknowledgement.
+    /// The ping that follows a QoS 0 packet that `RefusalSearch` is testing. Its response serves as the packet's
+    /// acknowledgement.
     var trialProbe: Probe = .unsent
     var fallback: QoSFallback = QoSFallback()
     var confirmation: RetainedConfirmation = RetainedConfirmation()
@@ -62,7 +63,8 @@ struct OutgoingFlow {
     var isFull: Bool { self.live.byteCount > Self.heldBytesHigh }
     var hasFreeSlot: Bool { self.handshakes.count + self.reservedSlots < self.window && self.handshakes.hasRoom }
 
-    /// Held messages do not expire, so a rate-limited bridge takes only a few seconds' worth from the queue.
+    /// How many messages the local broker may have in flight to the bridge. Held messages do not expire, so a
+    /// rate-limited bridge takes only a few seconds' worth from the queue.
     var localWindow: Int {
         if self.queued.byteCount > Self.heldBytesHigh || self.handshakes.refused.isFull { return 1 }
         guard self.handshakes.refused.isEmpty else {
@@ -104,7 +106,7 @@ struct OutgoingFlow {
     mutating func sendHeld(isPaused: Bool, _ effects: inout SpliceEffects) throws(ProtocolError) {
         self.deadline = .distantFuture
         guard !isPaused && self.holdsMessages else { return }
-        // QoS 0 messages must not stop the queue altogether.
+        // Send queued messages first if none is in flight, so that a flood of QoS 0 messages cannot starve the queue.
         if self.handshakes.count == 0 { try self.sendQueued(&effects) }
         let length: Int = try self.send(from: self.live.packets, &effects)
         self.live.removeFirst(bytes: length)
@@ -133,7 +135,8 @@ struct OutgoingFlow {
         let identity: PoisonSearch.Identity = .init(packetID: view.packetID, payloadBytes: view.payload.count)
         if view.qos != .atMostOnce {
             let inFlight: Int = self.handshakes.count
-            // Whatever has been written cannot be overtaken, so only a little is written ahead of the socket.
+            // Write only a little ahead of the socket, because a QoS 0 message cannot overtake bytes that are already
+            // written.
             guard inFlight == 0 || effects.remote.unwritten < RemoteOutput.unwrittenMax,
                 self.handshakes.refused.admits(view.packetID, inFlight: inFlight, now: effects.now)
             else { return false }

@@ -19,8 +19,8 @@ struct OutgoingHandshakes {
     private(set) var bytes: Int = 0
     /// The number of messages that await the local broker's PUBREL.
     private(set) var awaitedReleases: Int = 0
-    /// When the oldest message times out. Acknowledgements of later messages do not postpone this, because the remote
-    /// may have silently discarded the oldest.
+    /// When the oldest message times out. Acknowledgements of later messages do not postpone this deadline, because the
+    /// remote may have silently discarded the oldest message.
     private(set) var deadline: NIODeadline = .distantFuture
 
     init(remoteQoS: QoS, timeout: TimeAmount, longestPause: TimeAmount) {
@@ -29,14 +29,16 @@ struct OutgoingHandshakes {
         self.timeout = timeout
     }
 
-    /// Finished entries stay behind an unanswered one until it times out, so the window alone does not bound them.
+    /// Whether the queue has room for another entry. Finished entries stay in the queue behind an unanswered one until
+    /// it times out, so the window alone does not bound their number.
     var hasRoom: Bool { self.queue.entries.count < 1 << 14 }
 
     func contains(_ packetID: UInt16) -> Bool {
         self.queue.index(of: packetID) != nil || self.refused.contains(packetID)
     }
 
-    /// The local broker may release an identifier and reuse it at once. The new message must wait for the PUBCOMP.
+    /// Whether a PUBREL with this identifier still awaits its PUBCOMP. The local broker may release an identifier and
+    /// reuse it at once, and the new message must then wait for that PUBCOMP.
     func isReleasing(_ packetID: UInt16) -> Bool {
         !self.separateReleases.isEmpty && self.separateReleases.contains(packetID)
     }
@@ -75,7 +77,8 @@ struct OutgoingHandshakes {
         let entry: InflightQueue.Entry = self.queue.entries[index]
         // A repeated PUBREC must not be acknowledged before the local broker has stored the first one.
         guard entry.awaits == ack.kind else { return entry.awaits != .pubAck }
-        // A PUBREL travels behind later messages, so their acknowledgements show that it is making progress.
+        // The oldest message's PUBREL may have been written after later messages. Their acknowledgements then show that
+        // the PUBREL is making progress, so they restart its timeout.
         let oldest: InflightQueue.Entry = self.queue.entries[0]
         if index == 0 || entry.outputEnd < oldest.outputEnd { self.resetTimeout() }
         if ack.kind == .pubComp {
@@ -139,8 +142,8 @@ struct OutgoingHandshakes {
         if let oldest = self.queue.entries.first, oldest.outputEnd > position { self.resetTimeout() }
     }
 
-    /// Restarts the timeout, because a large incoming packet delays acknowledgements. That does not apply if later
-    /// messages have been acknowledged before the oldest one.
+    /// Restarts the timeout, because a large incoming packet delays acknowledgements. The timeout is not restarted if
+    /// later messages have been acknowledged before the oldest one.
     mutating func onLargePacket() {
         let isOvertaken: Bool = self.queue.entries.count > self.count && self.queue.entries.first?.awaits != .pubComp
         if !isOvertaken && self.hasRoom { self.resetTimeout() }
@@ -150,7 +153,7 @@ struct OutgoingHandshakes {
         self.deadline = .distantFuture
     }
 
-    /// Starts the oldest message's timeout once its last byte has left.
+    /// Starts the oldest message's timeout once the message's last byte has been written to the socket.
     mutating func startTimeout(written: Int64, now: NIODeadline) {
         guard self.deadline == .distantFuture, let oldest = self.queue.entries.first else { return }
         if oldest.awaits != .pubRel && oldest.outputEnd <= written { self.deadline = now + self.timeout }
@@ -164,8 +167,8 @@ struct OutgoingHandshakes {
             let text: String = "the remote broker refused it: \(reason.spliceDescription)"
             self.queue.reject(entry, reason: text, &effects)
             effects.memory.poison.onRejected(entry.identity)
-            // An error code prevents the local PUBREL. An identifier that is in use needs one, or it would also block a
-            // later message.
+            // An error code in the PUBREC prevents the local broker's PUBREL. An identifier that the remote reports as
+            // in use needs that PUBREL, or the identifier would also block a later message.
             let code: ReasonCode =
                 entry.qos == .atLeastOnce || reason == .packetIdentifierInUse ? .success : .unspecifiedError
             let ack: Ack = Ack(entry.qos == .atLeastOnce ? .pubAck : .pubRec, packetID: entry.packetID, reason: code)

@@ -2,16 +2,18 @@ import NIOCore
 
 /// Identifies messages that repeatedly make the remote broker close the connection, or that it never acknowledges.
 ///
-/// A close does not reveal its cause, and may discard acknowledgements of earlier messages. After three closes without
-/// progress, all messages that were in flight are therefore sent singly. Only such a message is ever blamed.
+/// A closed connection does not reveal its cause, and may discard acknowledgements of earlier messages. After three
+/// closes without progress, all messages that were in flight are therefore sent one at a time. Each such attempt is a
+/// *trial*, and only a message that was sent alone is ever blamed for a close.
 ///
-/// A service past its quota closes on every message. Before the last trial, the suspect is therefore skipped, and a
-/// later message, the witness, must be accepted.
+/// A service that is over its quota closes the connection on every message. Before the last trial, the suspected
+/// message is therefore skipped, and a later message, the *witness*, must be accepted.
 ///
 /// A poor link, or a second client with the same identifier, also closes connections. Before the last trial, the
 /// connection must therefore stay open without the message for much longer than the earlier trials lasted.
 struct PoisonSearch: Sendable {
-    /// Recognizes a message on later connections. The size guards against a reused identifier.
+    /// Recognizes a message on later connections. The payload size distinguishes it from another message that reuses
+    /// the packet identifier.
     struct Identity: Hashable, Sendable {
         let packetID: UInt16
         let payloadBytes: Int
@@ -29,7 +31,8 @@ struct PoisonSearch: Sendable {
 
     /// The next connection skips the suspect.
     private(set) var seeksWitness: Bool = false
-    /// The remote broker has also closed the connection on a witness.
+    /// The remote broker has also closed the connection on a witness, so the fault probably lies with the broker
+    /// instead of a message.
     private(set) var blamesRemote: Bool = false
     private var suspect: Identity?
     private var closes: Int = 0
@@ -37,9 +40,10 @@ struct PoisonSearch: Sendable {
     private var remainingSingles: Int = 0
     private var trialStart: NIODeadline = .distantPast
     private var longestTrial: TimeAmount = .zero
-    /// The wait before the suspect's last trial, once it has begun.
+    /// How long the connection must stay open before the suspect's last trial; nil until that wait has begun.
     private var wait: TimeAmount?
-    /// The number of messages before the next witness. It doubles, to get past a group of refused messages.
+    /// How many messages are skipped before the next witness. The number doubles after each failed witness, to get past
+    /// a group of refused messages.
     private var witnessDistance: Int = 1
     private var remainingSkips: Int = 0
     private var skipped: Set<Identity> = []
@@ -75,7 +79,7 @@ struct PoisonSearch: Sendable {
         return true
     }
 
-    /// A message is next to be sent singly. Returns when to send the ping that precedes it.
+    /// Begins the trial of the next message that is sent alone, and returns when to send the ping that precedes it.
     mutating func beginTrial(of message: Identity, now: NIODeadline) -> NIODeadline {
         self.trialStart = now
         if self.suspect == message && self.singleCloses == Self.attempts - 1 && self.overtaken.contains(message) {
@@ -86,7 +90,8 @@ struct PoisonSearch: Sendable {
         return self.trialStart
     }
 
-    /// The remote broker refused this message before closing, so only a witness is still needed.
+    /// Handles a close that followed the remote broker's refusal of this message. The refusal replaces the first
+    /// trials, so only a witness and the last trial are still needed.
     mutating func onClose(afterRefusalOf message: Identity, now: NIODeadline) {
         if !self.isWitness(message) {
             self.setSuspect(message)

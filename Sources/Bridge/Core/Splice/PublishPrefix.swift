@@ -1,6 +1,7 @@
 import Protocol
 
-/// The beginning of a PUBLISH: enough to acknowledge one that is too large or has invalid properties.
+/// The beginning of a PUBLISH packet, which is enough to acknowledge a packet that is too large or has invalid
+/// properties.
 struct PublishPrefix {
     let qos: QoS
     let packetID: UInt16
@@ -39,7 +40,8 @@ struct PublishPrefix {
 }
 
 extension RawSpan {
-    /// The load checks its bounds, and every bit pattern is a valid integer.
+    /// Returns the byte at `offset`. The load is safe, because it checks its bounds and every bit pattern is a valid
+    /// integer.
     func checkedByte(at offset: Int) -> UInt8 {
         self.unsafeLoad(fromByteOffset: offset, as: UInt8.self)
     }

@@ -3,7 +3,7 @@ import Protocol
 
 /// Copies a PUBLISH with a new header, topic and Response Topic, and without its alias and subscription identifiers.
 ///
-/// It reuses its buffers. `topic` and `setProperties` describe the next message.
+/// The rewriter reuses its buffers. Set `topic` and call `setProperties` before writing each message.
 struct PublishRewriter {
     /// Property identifiers. (MQTT 5, section 2.2.2.2)
     static let userProperty: UInt8 = 0x26
@@ -50,7 +50,8 @@ struct PublishRewriter {
         }
     }
 
-    /// The properties are valid. Except for the payload format, those that are forwarded have one or two strings.
+    /// Renames the Response Topic in `properties`, if there is one. The properties must be valid. Except for the
+    /// payload format, each forwarded property consists of one or two length-prefixed strings.
     private mutating func renameResponseTopic() {
         var rest: ByteBuffer = self.properties
         while let identifier: UInt8 = rest.readInteger() {

@@ -11,7 +11,8 @@ extension ReasonCode {
         self == .notAuthorized || self == .topicNameInvalid || self == .payloadFormatInvalid || self == .packetTooLarge
     }
 
-    /// In how many rounds a later message must be accepted before one with this code is blamed; nil if it never is.
+    /// How many retry rounds must show that a later message is accepted before a message refused with this code is
+    /// blamed; nil if such a message is never blamed.
     var strikesToBlame: Int? {
         if self.requestsThrottling { return self == .quotaExceeded ? 2 : nil }
         return self.refusesMessage ? 0 : 1

@@ -3,8 +3,9 @@ import Support
 
 /// Identifies packets that are repeated on every connection and make the remote broker close it.
 ///
-/// After two suspicious closes, each such packet gets a trial: it is sent with nothing else in flight. One that fails
-/// is withheld. It is tried again at growing intervals, because the ACL may change or the link may have been at fault.
+/// After two suspicious closes, each such packet gets a *trial*: it is sent with nothing else in flight. A packet that
+/// fails its trial is withheld. It is tried again at growing intervals, because the ACL may change or the link may have
+/// been at fault.
 struct RefusalSearch: Sendable {
     enum Subject: Hashable, Sendable {
         case subscription(String)
@@ -78,7 +79,8 @@ struct RefusalSearch: Sendable {
         self.accepted = []
     }
 
-    /// A packet that gets no acknowledgement was sent without a trial.
+    /// Records that a packet without an acknowledgement was sent outside a trial. A close soon afterwards counts as
+    /// suspicious.
     mutating func onSentUnconfirmed(now: NIODeadline) {
         self.suspiciousUntil = now + Self.reactionTime
     }

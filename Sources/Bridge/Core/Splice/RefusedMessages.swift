@@ -4,8 +4,9 @@ import Protocol
 /// The messages that the remote broker has refused on this connection. They stay in flight at the local broker.
 ///
 /// A refusal may concern the message or the whole remote broker, as with a wrong ACL or an exhausted quota. Later
-/// messages are sent to find out. A message is blamed only if one of those is accepted and it is then refused again.
-/// Otherwise it is retried in rounds with growing pauses, and each round begins with the oldest, to keep the order.
+/// messages are sent to find out which. A refused message is blamed only if a later message is accepted and the first
+/// is then refused again. Otherwise, the refused messages are retried in rounds with growing pauses. Each round begins
+/// with the oldest message, to keep the order.
 struct RefusedMessages {
     private struct Entry {
         let packetID: UInt16
@@ -18,15 +19,16 @@ struct RefusedMessages {
         var isLeading: Bool = false
         /// Another message has been accepted since this message was last refused.
         var isOvertaken: Bool = false
-        /// The number of rounds in which the message was leading and then overtaken. Such a round rules out a rate
-        /// limit, which would let the first message pass.
+        /// The number of rounds in which the message was refused first (`isLeading`) and another message was then
+        /// accepted. Such a round rules out a rate limit, which would let the first message pass.
         var strikes: Int = 0
 
         var mayBeTemporary: Bool { self.reason?.refusesMessage == false }
     }
 
     private static let firstPause: TimeAmount = .seconds(1)
-    /// How long after a refusal later messages may follow. It covers the delay of the local broker.
+    /// How long after a refusal later messages may still be sent. This time allows for the local broker's delay in
+    /// supplying them.
     private static let lookaheadTime: TimeAmount = .milliseconds(100)
     /// Limits the total size of refused messages, because the local broker holds in-flight messages in memory.
     private static let bytesMax: Int = 8 << 20
@@ -43,9 +45,10 @@ struct RefusedMessages {
     private var lookaheadWindow: Int = .max
     /// Messages have been requested from the local broker, and must go before all others.
     var awaitsRetry: Bool = false
-    /// If the oldest message is refused again, another follows it, because the remote broker may accept only some.
+    /// If the oldest message is refused again, another refused message is retried next, because the remote broker may
+    /// accept only some of them.
     private var triesAnother: Bool = false
-    /// These three flags describe the current round.
+    /// This flag and the next two describe the current round.
     private var hasAccepted: Bool = false
     private var hasNewRefusal: Bool = false
     private var hasThrottled: Bool = false
@@ -63,7 +66,7 @@ struct RefusedMessages {
 
     func contains(_ packetID: UInt16) -> Bool { !self.entries.isEmpty && self.index(of: packetID) != nil }
 
-    /// Whether a message may be sent now. One that must wait can bring the next round forward.
+    /// Whether a message may be sent now. A message that must wait can make the next round begin earlier.
     mutating func admits(_ packetID: UInt16, inFlight: Int, now: NIODeadline) -> Bool {
         if self.entries.isEmpty || self.contains(packetID) { return true }
         if self.awaitsRetry { return false }
@@ -85,7 +88,7 @@ struct RefusedMessages {
         self.nextRound = now + (self.entries.count > 1 ? Self.firstPause : self.longestPause)
     }
 
-    /// Returns whether the message is to blame, in which case it is forgotten.
+    /// Records a refusal. Returns whether the message itself is to blame, in which case it is removed from this list.
     mutating func onRefused(_ packetID: UInt16, size: Int, _ reason: ReasonCode, _ effects: inout SpliceEffects) -> Bool
     {
         let known: Int? = self.index(of: packetID)
@@ -142,7 +145,7 @@ struct RefusedMessages {
         }
     }
 
-    /// The splice has rejected a message by itself.
+    /// Removes a message that the splice itself has rejected.
     mutating func forget(_ packetID: UInt16) {
         if !self.entries.isEmpty, let index: Int = self.index(of: packetID) { self.remove(at: index) }
     }

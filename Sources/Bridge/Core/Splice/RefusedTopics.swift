@@ -1,6 +1,7 @@
 import NIOCore
 
-/// The topics on which messages keep closing the connection, so that not every one of them needs a `PoisonSearch`.
+/// Remembers the topics on which messages keep closing the connection, so that further messages on these topics do not
+/// each need a `PoisonSearch`.
 ///
 /// A single message may be refused for its content, so a topic is withheld only after two refusals, and not while other
 /// messages on it are accepted. The refused messages may have been too large, so smaller ones are still sent.
@@ -14,7 +15,7 @@ struct RefusedTopics: Sendable {
     static let reason: String = "the remote broker closes the connection on this topic; check its ACL and size limit"
 
     private static let pauses: ClosedRange<TimeAmount> = TimeAmount.minutes(1)...TimeAmount.minutes(16)
-    /// How long an accepted message shows that its topic is permitted.
+    /// How long a topic counts as permitted after a message on it was accepted.
     private static let permittedDuration: TimeAmount = .minutes(10)
     private static let countMax: Int = 256
 
@@ -44,7 +45,7 @@ struct RefusedTopics: Sendable {
     ///   not withheld if other messages on it are refused.
     mutating func onAccepted(topic: [UInt8], isSearching: Bool, now: NIODeadline) {
         self.entries[topic] = nil
-        // Expire old entries, because other messages skip these lookups only while the table is empty.
+        // Remove old entries, because messages skip the lookups in this table only while it is empty.
         if let (old, entry) = self.entries.first, entry.until + Self.pauses.upperBound < now { self.entries[old] = nil }
         guard isSearching else { return }
         if self.permittedUntil.count >= Self.countMax { self.permittedUntil = [:] }

@@ -3,7 +3,7 @@ import Protocol
 
 /// Sends pings, and detects a remote broker that has stopped responding or reading.
 struct RemoteKeepAlive {
-    /// Nil if keep-alive is off.
+    /// The keep-alive interval; nil if keep-alive is off.
     private let interval: TimeAmount?
     private let timeout: TimeAmount
     private var lastSent: NIODeadline
@@ -32,7 +32,8 @@ struct RemoteKeepAlive {
 
     private var awaitsResponse: Bool { self.sentPings > self.acknowledgedPings }
 
-    /// Silence in either direction causes a ping: a bridge that only sends QoS 0 must notice a dead link too.
+    /// When the next ping is due. A lack of traffic in either direction causes a ping, because a bridge that only sends
+    /// QoS 0 must notice a dead link too.
     private var nextPing: NIODeadline {
         guard let interval = self.interval else { return .distantFuture }
         return (self.awaitsResponse ? self.lastSent : min(self.lastSent, self.lastReceived)) + interval
@@ -47,7 +48,8 @@ struct RemoteKeepAlive {
         if self.awaitsResponse { self.acknowledgedPings += 1 }
     }
 
-    /// Writes after a ping prove nothing, because the kernel also accepts them on a dead link.
+    /// Restarts the timeout when output makes progress. Bytes that follow an unanswered ping do not count, because the
+    /// kernel also accepts them on a dead link.
     mutating func onWritten(from position: Int64) {
         if !self.awaitsResponse || position < self.pingEnd { self.resetTimeout() }
     }
@@ -66,7 +68,7 @@ struct RemoteKeepAlive {
         self.lastSent = effects.now
     }
 
-    /// Runs after each event.
+    /// Sends a ping if one is due. Call this method after each event.
     mutating func pingIfDue(_ effects: inout SpliceEffects) {
         if effects.remote.end > self.outputEnd { self.lastSent = effects.now }
         if effects.now >= self.nextPing { self.ping(&effects) }

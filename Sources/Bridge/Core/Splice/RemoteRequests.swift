@@ -26,7 +26,7 @@ struct RemoteRequests {
     private var unsentSubscriptions: [Subscription] = []
     private var unsentRemovals: [String]
     private var pending: [(packetID: UInt16, request: Request, expiry: NIODeadline)] = []
-    /// Requests that wait for their trial.
+    /// Requests that wait for their trial in the `RefusalSearch`.
     private var deferred: [(subject: RefusalSearch.Subject, request: Request)] = []
     private var nextTrial: NIODeadline = .distantFuture
     private var trialPacketID: UInt16?
@@ -210,7 +210,7 @@ struct RemoteRequests {
         _ = self.publish(publish, as: .state, &flow, &effects)
     }
 
-    /// Uses QoS 0 rather than wait for a full window.
+    /// Publishes a state or health message. If the window is full, the message is sent at QoS 0 instead of waiting.
     ///
     /// - Returns: the packet identifier, if there is one.
     private mutating func publish(
@@ -340,7 +340,8 @@ struct RemoteRequests {
         return batches
     }
 
-    /// Chooses an identifier half the range away from the local broker's, which it will not reach for a long time.
+    /// Reserves a packet identifier for a request. It is half the range away from the local broker's latest identifier,
+    /// so the local broker will not reach it for a long time.
     private mutating func reserve(for request: Request, _ flow: inout OutgoingFlow, now: NIODeadline) -> UInt16 {
         var packetID: UInt16 = self.localPacketID &+ 0x8000
         for _ in 0..<UInt16.max {

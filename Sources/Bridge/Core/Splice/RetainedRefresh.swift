@@ -1,18 +1,20 @@
 import NIOCore
 import Protocol
 
-/// Decides when a bridge subscribes again to fetch the remote broker's retained messages, and recognizes them.
+/// Decides when a bridge subscribes again to fetch the remote broker's retained messages, and recognizes those messages
+/// when they arrive.
 ///
 /// Stored retained messages look like newly published ones. The subscription therefore waits until a resumed session's
 /// backlog has arrived. After that, the first retained message of each topic is the stored one.
 struct RetainedRefresh {
     private static let quietTime: TimeAmount = .seconds(1)
-    /// On a busy link, only retained messages postpone the subscription for longer than this.
+    /// On a busy link, the subscription is postponed beyond this time only while retained messages keep arriving.
     private static let busyTime: TimeAmount = .seconds(5)
     private static let waitMax: TimeAmount = .seconds(60)
     /// The stored messages are complete when none has arrived for this long.
     private static let replayGap: TimeAmount = .seconds(3)
-    /// Live messages on ever-new topics look like stored ones, and must not prolong the replay forever.
+    /// The maximum number of topics in one replay of stored messages. Live messages on new topics look like stored
+    /// ones, and must not prolong the replay forever.
     private static let topicsMax: Int = 1_000_000
 
     private var waitingSince: NIODeadline?

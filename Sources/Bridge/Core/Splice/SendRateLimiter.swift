@@ -5,7 +5,7 @@ import NIOCore
 struct SendRateLimiter {
     /// How early a message may leave, so that one timer releases a batch.
     private static let tolerance: TimeAmount = .milliseconds(50)
-    /// A second's allowance is spread over this time, which compensates for the tolerance.
+    /// The allowance for one second is spread over this slightly longer time, which compensates for `tolerance`.
     private static let period: TimeAmount = .milliseconds(1050)
 
     var messageRate: Int?

@@ -13,7 +13,8 @@ package struct SocketState: Equatable, Sendable {
     }
 }
 
-/// Follows the output through the kernel, which accepts minutes' worth of it on a slow link.
+/// Tracks how much of the output TCP has delivered. A completed write does not show that, because on a slow link the
+/// kernel buffers minutes' worth of output.
 struct SocketProgress {
     private static let interval: TimeAmount = .seconds(1)
 

@@ -1,16 +1,17 @@
 package import NIOCore
 import Protocol
 
-/// Joins a bridge's local connection to one remote connection, from both CONNACKs until either ends.
+/// Joins a bridge's local connection to one remote connection, from when both have received CONNACK until either ends.
 ///
 /// Messages and acknowledgements keep their packet identifiers, and a message is acknowledged only when its destination
-/// has acknowledged it or it is rejected. The two sessions therefore hold all durable state.
+/// has acknowledged it or the bridge has rejected it. The local and the remote session therefore hold all durable
+/// state.
 ///
 /// After creating a splice and after each event, the shell applies `localWindow`, writes both outputs, and then
 /// observes `readsLocal`, `readsRemote`, `deadline` and `ending`.
 package struct Splice {
     private enum Phase {
-        /// Releasing stale identifiers at the remote broker, with the local connection parked.
+        /// Releasing stale identifiers at the remote broker, while the local broker sends no queued messages.
         case sweeping
         /// Waiting for the first local packet, which shows the range of identifiers in flight.
         case starting
@@ -172,7 +173,8 @@ package struct Splice {
             self.effects.end(.remoteProtocolError(error.message))
         }
         if let reason: ReasonCode = self.effects.throttling.take() {
-            // Other reason codes may not concern the rate, and an idle bridge's rate would be far too low a limit.
+            // Limit the message rate only for this reason code. Other codes may not concern the rate, and the measured
+            // rate of an idle bridge would be far too low a limit.
             let rate: Int? = reason == .messageRateTooHigh ? max(self.outgoing.rateLimiter.measuredRate, 10) : nil
             self.effects.memory.throttle.halve(measuredRate: rate, now: now)
         }
@@ -180,8 +182,8 @@ package struct Splice {
         self.finishEvent()
     }
 
-    /// At least another KiB has arrived on the socket, which TLS or WebSocket may hold until a record or frame is
-    /// complete.
+    /// Records that at least another KiB has arrived on the socket. TLS or WebSocket may hold these bytes until a
+    /// record or frame is complete.
     ///
     /// - Returns: whether there may be new output or a new deadline.
     package mutating func onRemoteProgress(now: NIODeadline) -> Bool {
@@ -314,7 +316,7 @@ package struct Splice {
             case .pingResp:
                 self.startIfNeeded()
             case .disconnect:
-                // This replaces any other ending, because the shell must learn of a takeover.
+                // A local DISCONNECT replaces any other ending, because the shell must learn of a takeover.
                 self.effects.ending = .localDisconnected(Self.disconnect(frame, in: bytes).reason)
                 return offset
             default:
@@ -325,7 +327,8 @@ package struct Splice {
         return offset
     }
 
-    /// Continues after a failed message, since each acknowledgement that follows it prevents a duplicate.
+    /// Processes the remote broker's packets, and returns the offset of the next one. Reading continues after a failed
+    /// message, since each acknowledgement that follows it prevents a duplicate.
     private mutating func readRemote(_ bytes: RawSpan) throws(ProtocolError) -> Int {
         var offset: Int = 0
         while offset < bytes.byteCount {
@@ -499,7 +502,7 @@ package struct Splice {
 
     private mutating func startTimeouts(now: NIODeadline) {
         guard self.isLocalWritable else {
-            // The remote's responses are not being read.
+            // The bridge is not reading the remote's responses, so no timeout may run.
             self.outgoing.handshakes.resetTimeout()
             return self.keepAlive.resetTimeout()
         }
@@ -530,8 +533,9 @@ package struct Splice {
         self.requests.resubscribe(&self.outgoing, &self.effects)
     }
 
-    /// The outgoing queue may be what fills the disk. If every connection ended at the first incoming message, before
-    /// any acknowledgement arrived, that queue would never drain.
+    /// Ends the splice after the local broker had no room for an incoming message, but first continues to send for
+    /// `blockedTimeout`. The outgoing queue may be what fills the disk. If every connection ended at the first incoming
+    /// message, before any acknowledgement arrived, that queue would never drain.
     private mutating func continueBlocked() {
         guard self.phase != .sweeping, self.phase != .starting else { return }
         if self.blockedDeadline == .distantFuture {

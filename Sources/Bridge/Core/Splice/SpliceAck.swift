@@ -2,8 +2,8 @@ import Protocol
 
 /// An acknowledgement with any reason code.
 ///
-/// Brokers send codes that MQTT does not allow here, such as mosquitto's 0x95 for `message_size_limit`. Treating them
-/// as protocol errors would resend the message forever.
+/// Brokers send reason codes that MQTT does not allow in acknowledgements, such as mosquitto's 0x95 for
+/// `message_size_limit`. If these codes were treated as protocol errors, the message would be resent forever.
 struct SpliceAck {
     let kind: AckKind
     let packetID: UInt16

@@ -20,7 +20,8 @@ package enum SpliceNotice: Equatable, Sendable {
     case subscriptionFailed(String)
     /// Why packets are being withheld from the remote broker; nil if none are any more.
     case withholding(String?)
-    /// Reported at most once a minute. The topic is escaped, and the size is that of the packet.
+    /// A message was rejected. This is reported at most once a minute. The topic is escaped, and the size is that of
+    /// the packet.
     case rejected(topic: String, size: Int, reason: String)
     /// A queued message is rejected. Once it is in the dead-letter queue, the local broker gets this acknowledgement.
     case deadLetter(Ack, reason: String)
@@ -70,12 +71,14 @@ struct SpliceEffects {
         ShortPackets.write(kind, packetID: packetID, reason: reason, version: .v5, into: &self.local)
     }
 
-    /// Always reports success, because Azure disconnects a client that reports an error.
+    /// Sends an acknowledgement to the remote broker. It always reports success, because Azure disconnects a client
+    /// that reports an error.
     mutating func sendRemote(_ kind: AckKind, _ packetID: UInt16) {
         ShortPackets.write(kind, packetID: packetID, version: self.version, into: &self.remote.buffer)
     }
 
-    /// Reports any change in what is withheld.
+    /// Changes the `RefusalSearch`, and adds a `withholding` notice if its description of the withheld packets has
+    /// changed.
     mutating func updateRefusals<Value>(_ body: (inout RefusalSearch) -> Value) -> Value {
         let before: String? = self.memory.refusals.problem
         let value: Value = body(&self.memory.refusals)

@@ -12,8 +12,8 @@ package struct SpliceMemory: Sendable {
     var nextLoopNotice: NIODeadline = .distantPast
     /// Why the queue is not moving although the remote broker is reachable.
     var stall: String?
-    /// Multiplies the timeouts after one has expired with much data in flight. A proxy can hide the progress of a slow
-    /// link.
+    /// The factor for the timeouts. It grows when a timeout expires with much data in flight, because a proxy can hide
+    /// the progress of a slow link.
     var timeoutMultiplier: Int = 1
     /// The settings, such as `state-topic`, whose refusal has been reported.
     var reportedRefusals: Set<String> = []

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// Halves the window and rates when the remote broker reports an exceeded limit, and restores a tenth each minute.
+/// Halves the window and rates when the remote broker reports an exceeded limit, and restores a tenth of their full
+/// values each minute.
 struct SpliceThrottle: Sendable {
     private static let full: Int = 10_000
 

@@ -4,7 +4,7 @@ import Protocol
 /// Responds to PUBREC packets that belong to no message of this connection.
 ///
 /// A broker that resumes a session may repeat a PUBREC before the message has been resent. An immediate PUBREL would
-/// make it accept the resent message as a new one, so the response waits until the local broker has resent its
+/// make that broker accept the resent message as a new one, so the PUBREL waits until the local broker has resent its
 /// messages.
 struct StrayReceipts {
     private let mayPrecedeMessage: Bool

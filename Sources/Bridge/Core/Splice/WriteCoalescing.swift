@@ -6,7 +6,7 @@ import NIOCore
 /// window, or an occasional message.
 struct WriteCoalescing {
     static let delay: TimeAmount = .milliseconds(5)
-    /// A read of this size is already worth a write of its own.
+    /// A local read of at least this many bytes is written at once, without waiting for more messages.
     private static let batchBytes: Int = 16 << 10
 
     /// When the wait ends, or the distant future if there is none.

@@ -6,13 +6,13 @@ import Support
 
 /// A bridge's password and TLS settings. They are loaded for each attempt, so renewed files need no reload.
 struct BridgeCredentials: Sendable {
-    /// Allows for a few retransmissions on a cellular or satellite link.
+    /// The timeout of a connection attempt. It allows for a few retransmissions on a cellular or satellite link.
     private static let timeoutSeconds: Int = 15
 
     private(set) var transport: ClientTransport
     let password: [UInt8]?
 
-    /// Reads files, and so must not run on an event loop.
+    /// Loads the credentials. This reads files, and so must not run on an event loop.
     init(_ configuration: BridgeConfiguration, for servers: [ServerAddress]) throws(BridgeConfigurationError) {
         self.password = try Self.password(
             configuration.password,

@@ -21,7 +21,8 @@ final class BridgeEndpoint: ChannelInboundHandler {
 
     private static let handshakePacketSizeMax: Int = 256 * 1024
 
-    /// Released at the close, which breaks the reference cycle with the current owner.
+    /// The receiver of events. It is released when the channel closes, which breaks the reference cycle with the
+    /// current owner.
     var onEvent: ((Event) -> Void)?
     private(set) var isClosed: Bool = false
     /// The error that closed the channel, if any.
@@ -90,7 +91,8 @@ final class BridgeEndpoint: ChannelInboundHandler {
         self.context?.close(promise: nil)
     }
 
-    /// Gives the peer time to close first. Closing with unread input sends a reset, which can discard our DISCONNECT.
+    /// Closes the channel after giving the peer time to close first. Closing with unread input sends a TCP reset, which
+    /// can discard the bridge's DISCONNECT.
     func close(within timeout: TimeAmount, then done: @escaping () -> Void) {
         self.onEvent = nil
         self.discardsInput = true
@@ -142,7 +144,7 @@ final class BridgeEndpoint: ChannelInboundHandler {
     }
 
     private func emit(_ event: Event) {
-        // The receiver may replace itself.
+        // Copy the closure, because it may assign `onEvent` while it runs.
         let receiver: ((Event) -> Void)? = self.onEvent
         receiver?(event)
     }

@@ -4,7 +4,8 @@ package import LocalBroker
 package import Logging
 package import NIOCore
 
-/// Runs one bridge on this node, reconnecting until it is stopped or another node takes its session. Used once.
+/// Runs one bridge on this node, reconnecting until it is stopped or another node takes its session. A runner cannot be
+/// started again after it has ended.
 package final class BridgeRunner: Sendable {
     private let context: RunnerShell.Context
     private let box: NIOLoopBoundBox<RunnerShell?>
@@ -39,7 +40,8 @@ package final class BridgeRunner: Sendable {
         await self.context.reporter.waitUntilPublished()
     }
 
-    /// Disconnects gracefully and sets the state topics to `0`. An unresponsive remote costs up to three seconds.
+    /// Disconnects gracefully and sets the state topics to `0`. This takes up to three seconds if the remote broker is
+    /// unresponsive.
     package func stop() async {
         // This fails only if the loop has shut down.
         try? await self.context.eventLoop.flatSubmit { self.shell().stop() }.get()
@@ -102,7 +104,7 @@ package final class BridgeRunner: Sendable {
         }
     }
 
-    /// Must be called on the event loop.
+    /// Returns the runner's shell, and creates it on first use. Must be called on the event loop.
     private func shell() -> RunnerShell {
         let shell: RunnerShell = self.box.value ?? RunnerShell(self.context)
         self.box.value = shell

@@ -43,7 +43,7 @@ final class DeadLetterConnection {
         if self.timer == nil { self.proceed() }
     }
 
-    /// Retries the present dead letters once each, in the background.
+    /// Retries each message that is now in the dead-letter queue once, in the background.
     func retry() {
         self.retries = .max
         if self.timer == nil { self.proceed() }

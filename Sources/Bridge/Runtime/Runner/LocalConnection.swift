@@ -26,7 +26,7 @@ final class LocalConnection {
     private let plan: BridgePlan
     private var onEvent: ((Event) -> Void)?
 
-    /// No event is delivered before this returns.
+    /// Connects to the local session. No event is delivered before the initializer returns.
     init(_ plan: BridgePlan, broker: Broker, onEvent: @escaping (Event) -> Void) throws {
         let name: String = plan.configuration.name
         self.plan = plan
@@ -40,7 +40,8 @@ final class LocalConnection {
         }
     }
 
-    /// The link determines the session, so the client identifier is only informative.
+    /// The CONNECT packet for the local session. The `BridgeSessionConnection` determines the session, so the client
+    /// identifier is only informative.
     static func connect(name: String) -> Connect {
         var connect: Connect = Connect(version: .v5, cleanStart: false, clientIdentifier: "$bridge/\(name)")
         connect.properties.sessionExpiryInterval = .max

@@ -19,19 +19,19 @@ final class RemoteHandshake: TransportDelegate {
     /// certificate, closes just after accepting.
     private static let probeDuration: TimeAmount = .seconds(1)
 
-    /// A CONNECT was sent without a response, to any of the host's addresses.
+    /// A CONNECT was sent to at least one of the host's addresses, and got no response.
     private(set) var isConnAckMissing: Bool = false
 
     private let server: ServerAddress
     private let eventLoop: any EventLoop
     private var connect: Connect?
-    /// Nil once the attempt has finished or was cancelled.
+    /// The callback for the outcome; nil once the attempt has finished or was cancelled.
     private var completion: ((Outcome) -> Void)?
     private var preparation: BackgroundWork<(BridgeCredentials, ResolvedAddresses)>?
     private var target: (transport: ClientTransport, addresses: ResolvedAddresses)?
     private var attempt: TransportAttempt?
     private var endpoint: BridgeEndpoint?
-    /// The first address that responded explains a failure best.
+    /// The failure at the first address that was tried. It is the one reported, because it best explains the problem.
     private var firstFailure: AttemptFailure?
 
     /// - Parameter connect: nil for a probe, which must not take the remote session over.

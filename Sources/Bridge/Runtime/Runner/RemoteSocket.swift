@@ -10,7 +10,8 @@ import Darwin
 
 /// The TCP options that make a bridge work on a slow link. Used on the channel's event loop.
 struct RemoteSocket {
-    /// The kernel accepts no more data while this much is unsent, so a QoS 0 message need not wait behind a backlog.
+    /// The kernel accepts no more data while this many bytes are unsent, so a QoS 0 message need not wait behind a
+    /// backlog.
     private static let unsentBytesMax: SocketOptionValue = 8 << 10
 
     let channel: any Channel
@@ -21,7 +22,7 @@ struct RemoteSocket {
         try? self.channel.syncOptions?.setOption(option, value: Self.unsentBytesMax)
     }
 
-    /// Nil if the system does not report TCP statistics.
+    /// The socket's acknowledged and queued bytes; nil if the system does not report TCP statistics.
     var state: SocketState? {
         guard let status = TCPStatus(of: self.channel) else { return nil }
         return SocketState(

@@ -4,14 +4,16 @@ import LocalBroker
 /// Sends a bridge's retained messages again when the remote broker may lack them. It outlasts connections.
 struct RetainedOffers {
     private let rules: BridgeRules
-    /// The filters whose retained messages are resent only after the remote broker's have arrived, which may be newer.
+    /// The filters whose retained messages are resent only after the remote broker's retained messages have arrived,
+    /// because those may be newer.
     private var waiting: [String] = []
 
     init(rules: BridgeRules) {
         self.rules = rules
     }
 
-    /// Called while the link is parked, so that the offer includes the changes that the queue has missed.
+    /// Offers the retained messages that the remote broker may lack. Call this method while the local connection's
+    /// window is still zero, so that the offer includes the changes that the queue has missed.
     mutating func onConnected(doubt: RemoteSession.Doubt, _ local: LocalConnection) {
         var filters: (changed: [String], doubtful: [String]) = ([], [])
         local.update { filters = $0.offerRetained(doubt: doubt) }

@@ -9,7 +9,7 @@ import Synchronization
 final class RunnerReporter: Sendable {
     private struct State {
         var status: BridgeRunnerStatus = BridgeRunnerStatus()
-        /// Shown while the remote connection has no error of its own.
+        /// A problem with the local session, which is shown while the remote connection has no error of its own.
         var localProblem: String?
         /// Why packets are withheld from the remote. This outlasts connections.
         var refusal: String?
@@ -23,7 +23,7 @@ final class RunnerReporter: Sendable {
         /// When each recent warning may be logged again.
         var muted: [String: NIODeadline] = [:]
         var published: Bool?
-        /// Each publication waits for the one before it.
+        /// The latest publication of the state topics, which the next publication must wait for.
         var publication: Task<Void, Never>?
     }
 
@@ -48,7 +48,8 @@ final class RunnerReporter: Sendable {
             var status: BridgeRunnerStatus = state.status
             let fallback: String? = state.doubt.map { "forwarding at QoS 1 instead of 2: \($0)" }
             let loop: String? = state.loop.flatMap { $0.until > .now() ? $0.problem : nil }
-            // A stall explains the disconnections that it causes.
+            // A stall is shown in preference to the disconnections that it causes, unless a connection attempt has
+            // failed.
             let stall: String? = state.hasAttemptFailed ? nil : state.stall
             let problems: [String?] = [
                 stall, status.error, state.localProblem, loop, state.refusal, fallback, state.lowerQoS,

@@ -156,7 +156,7 @@ final class RunnerShell {
         switch event {
         case .ready:
             if self.localTimer == nil { self.reporter.setLocalProblem(nil) }
-            // A crashed process or a dead node may have left a retained 1.
+            // A crashed process or a dead node may have left a retained `1` on the state topics.
             self.reporter.publishState(isConnected: false)
             self.started?.succeed()
             self.connectIfDue()
@@ -231,7 +231,7 @@ final class RunnerShell {
             self.startSplice(remote, connAck, isResumed: true, peers: PeerActivity())
         case .clearReceipts:
             local.link.clearReceipts {
-                // This may be called in the middle of the broker's own work.
+                // Defer the start, because the broker may call this closure in the middle of its own work.
                 self.context.eventLoop.assumeIsolated().execute {
                     self.startSplice(remote, connAck, isResumed: false, peers: self.peers ?? PeerActivity())
                 }
@@ -322,7 +322,7 @@ final class RunnerShell {
     }
 
     /// Fetches the remote broker's retained messages again once the outgoing backlog is small enough to compare them
-    /// with the local ones. The earlier fetch ignored those on outgoing topics.
+    /// with the local ones. The earlier fetch ignored the retained messages on outgoing topics.
     private func refreshAfterBacklog(_ local: LocalConnection) {
         self.refreshTimer?.cancel()
         self.refreshTimer = self.after(.seconds(1)) {
@@ -468,7 +468,7 @@ final class RunnerShell {
 
     // MARK: Ending
 
-    /// Leaves the state topics to the node that has taken over.
+    /// Ends the runner without changing the state topics, which the node that has taken over now sets.
     private func onDisplaced() {
         self.end()
         self.context.onDisplaced()

@@ -27,7 +27,8 @@ final class SpliceShell {
         let deadline: NIODeadline?
         let hasEnded: Bool
 
-        /// Nothing is changed, but without `inout` each property access would copy the whole splice.
+        /// Reads the splice without changing it. The parameter is `inout` because each property access would otherwise
+        /// copy the whole splice.
         init(_ splice: inout Splice) {
             self.window = splice.localWindow
             self.readsLocal = splice.readsLocal
@@ -45,7 +46,7 @@ final class SpliceShell {
     private let remote: BridgeEndpoint
     private let counters: BridgeCounters
     private let eventLoop: any EventLoop
-    /// Nil once the splice has ended.
+    /// The receiver of events; nil once the splice has ended.
     private var onEvent: ((Event) -> Void)?
     private var window: Int = 0
     private(set) var isSending: Bool = false
@@ -193,7 +194,8 @@ final class SpliceShell {
         if needsFlush { self.remote.flush() }
     }
 
-    /// Deadlines move later with every message, so the timer is left to fire early instead of being rescheduled.
+    /// Schedules the timer for the splice's deadline, unless it is already set to fire earlier. Deadlines move later
+    /// with every message, so the timer is left to fire early instead of being rescheduled.
     private func armTimer() {
         guard let deadline = Demand(&self.splice).deadline, deadline < self.timerDeadline, self.onEvent != nil else {
             return
