@@ -4,7 +4,7 @@ import Protocol
 /// messages never wait for them: the store is read when a message is queued, so an older value cannot follow a newer
 /// one.
 extension BridgeQueue {
-    /// Queues the next retained messages. The position is stored with them, so a restart continues from there.
+    /// Queues the next retained messages. The replay's position is stored with them, so it resumes after a restart.
     func queueRetained(through connection: Connection) {
         let missed: MissedRetained = MissedRetained(queue: self)
         if missed.isPending, self.hasRoomForRetained, connection.acceptsMessages { missed.resend() }
@@ -61,8 +61,8 @@ extension BridgeQueue {
         self.session.mayBeReplaying = true
     }
 
-    /// Whether a subscription's retained messages can be queued now. They wait in the store for as long as they would
-    /// be dropped or could displace the backlog.
+    /// Whether a subscription's retained messages can be queued now. They stay in the retained store while the queue
+    /// would drop them, or while they could displace the backlog.
     private func isReady(_ replay: RetainedDelivery, _ connection: Connection) -> Bool {
         guard let policy = self.bridge.policy else { return false }
         guard replay.options.qos > 0 else { return connection.acceptsMessages }

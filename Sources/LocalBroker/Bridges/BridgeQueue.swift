@@ -10,7 +10,8 @@ struct BridgeQueue {
     /// The queue's limit while forwarding if the configured size is 0. It also limits the messages that accumulate
     /// during a migration.
     static let transientBytes: Int = 64 << 20
-    /// Multiples of `queueMemoryBytes`: enough for several full windows while a read is pending, and for bursts.
+    /// This factor and the next multiply `queueMemoryBytes`. They leave room for several full windows while a read from
+    /// storage is pending, and for bursts.
     private static let residentFactor: Int = 16
     private static let forwardingFactor: Int = 128
     private static let excessPageBytesMax: Int = 4 << 20
@@ -49,13 +50,13 @@ struct BridgeQueue {
         return max(limit, self.bridge.oversize?.bytes ?? 0)
     }
 
-    /// How much larger than a client's session this one may be when it arrives in memory.
+    /// The number of bytes by which a bridge's migrating session may exceed the in-memory size limit of a client's.
     var extraImageBytes: Int { 2 * min(self.bytesMax, Self.unstoredBytesMax) }
 
-    /// The tail is read when the waiting messages use less than half of this memory.
+    /// More of the tail is read when the waiting messages in memory take less than half of this many bytes.
     var residentBytes: Int { self.shard.shared.configuration.queueMemoryBytes * Self.residentFactor }
 
-    /// The tail begins when waiting messages take this much memory.
+    /// New messages go to the tail once the waiting messages in memory take this many bytes.
     var tailThreshold: Int {
         guard self.isForwarding, self.shard.limits.memoryLevel == 0 else { return self.residentBytes }
         return self.shard.shared.configuration.queueMemoryBytes * Self.forwardingFactor
@@ -123,7 +124,7 @@ struct BridgeQueue {
             let latest: UInt64 = self.shard.nowMilliseconds + UInt64(UInt32(clamping: seconds)) * 1_000
             queued.expiry = message.expiry == 0 ? latest : min(message.expiry, latest)
         }
-        // Other sessions must not share a modified record.
+        // A record that was modified for this bridge must not be shared with other sessions in storage.
         let isModified: Bool = queued.qos != message.qos || queued.expiry != message.expiry
         if isModified { delivery.storedMessage = 0 }
         self.bridge.isQueuingUnacknowledged = message.qos == .atMostOnce && qos == .atLeastOnce && !isReplayed
@@ -148,7 +149,8 @@ struct BridgeQueue {
         message.topic.first == UInt8(ascii: "$") && message.topic.starts(with: BridgeSession.prefix.utf8)
     }
 
-    /// Applies the backpressure and the space check that QoS 1 publishers get through their acknowledgements.
+    /// Applies backpressure and the disk space check to a QoS 0 message that is queued at a higher QoS. A QoS 1
+    /// publisher gets both through its acknowledgements. Returns false if the message is dropped.
     private func admitUnacknowledged(_ message: MessageView, _ context: inout PublishContext) -> Bool {
         guard let storage = self.shard.shared.storage else { return true }
         let size: Int = MessageRecord.size(of: message)
@@ -174,7 +176,7 @@ struct BridgeQueue {
 
     // MARK: Dropping
 
-    /// - Returns: false if the message itself was dropped.
+    /// Makes room in the queue for a new message. Returns false if the new message was dropped instead.
     @inline(never)
     func makeRoom(for message: MessageView) -> Bool {
         if self.dropToFit(message) { return true }
@@ -263,8 +265,8 @@ extension SessionQueue {
         self.heldWaitingCount > 0 ? self.entry(self.inFlight + self.dropped) : nil
     }
 
-    /// Derives `hasGaps` from the identifiers, because it survives neither a restart nor a migration. A bridge can drop
-    /// so many messages that the next one has the identifier of one in flight.
+    /// Derives `hasGaps` from the packet identifiers, because the flag survives neither a restart nor a migration. A
+    /// bridge can drop so many messages that the next message has the identifier of a message in flight.
     mutating func updateGaps() {
         guard self.inFlight > 0, let next = self.nextWaiting(), next.packetID != 0 else { return }
         let cycle: Int = Int(UInt16.max)

@@ -2,7 +2,7 @@ import Synchronization
 
 /// The bridges' policies and drop counters, shared by a broker's shards and its promoted replicas.
 final class BridgeRegistry: Sendable {
-    /// Changes with the policies, so that sessions can cache theirs.
+    /// Incremented whenever the policies are replaced, so that a session can tell whether its cached policy is current.
     let generation: Atomic<Int> = Atomic<Int>(0)
     private let policies: Mutex<[String: BridgeSessionPolicy]>
     private let drops: Mutex<[String: Int]> = Mutex([:])

@@ -5,7 +5,7 @@ import Synchronization
 /// The extra state of a bridge's local session. None of it is stored or migrates. Owned by the shard's event loop.
 final class BridgeSession {
     static let prefix: String = SpecialClientID.bridgePrefix
-    /// Follows the bridge's name in the client ID of its dead-letter queue.
+    /// The suffix after the bridge's name in the client ID of the bridge's dead-letter queue.
     static let deadLetterSuffix: String = "/dead-letters"
 
     let name: String
@@ -17,7 +17,7 @@ final class BridgeSession {
     var remoteRetained: RemoteRetained?
     /// The current connection has received the remote broker's retained messages.
     var hasReadRemote: Bool = false
-    /// The queue's limit when it was last checked, and the size at which the queue already exceeded that limit.
+    /// The queue's limit at the last check, and the queue's size when that limit took effect or was last met.
     var oversize: (limit: Int, bytes: Int)?
     var unstored: UnstoredBacklog = UnstoredBacklog()
     /// The message being queued was published at QoS 0, so no publisher waits for its write.
@@ -25,7 +25,8 @@ final class BridgeSession {
     /// All stored messages from this number on were published at QoS 0.
     var firstUnacknowledged: UInt64 = .max
     var dropLines: WindowedRateLimit = WindowedRateLimit(in: .seconds(60))
-    /// Storage does not record what was sent, so the remote may hold the identifiers of this many waiting messages.
+    /// The number of waiting messages whose packet identifiers the remote broker may already hold. Storage does not
+    /// record which messages were sent.
     private var possiblySent: Int = BridgeSessionConnection.windowMax
     private let registry: BridgeRegistry
     private var cachedGeneration: Int = -1
@@ -89,7 +90,8 @@ extension Session {
 }
 
 extension SubscriptionOptions {
-    /// The session is a bridge's. Its policy decides whether `qos` is a maximum, so a reload changes no routes.
+    /// Whether the session belongs to a bridge. The bridge's policy then decides whether `qos` is a maximum, so a
+    /// reload changes no routes.
     var isBridge: Bool {
         get { self.rawValue & 0b1000_0000 != 0 }
         set { self.rawValue = self.rawValue & ~0b1000_0000 | (newValue ? 0b1000_0000 : 0) }

@@ -9,7 +9,7 @@ extension BridgeSessionConnection {
     /// The number of dead letters; nil until they have all arrived on this shard.
     package var deadLetterCount: Int? { self.settledQueue?.session.state.queue.waitingCount }
 
-    /// Copies a message that is in flight on `link`, and applies its acknowledgement there.
+    /// Copies a message that is in flight on `link` to the dead-letter queue, and then applies `ack` to `link`.
     ///
     /// - Returns: false if the message cannot be stored yet.
     package func addDeadLetter(_ ack: Ack, from link: BridgeSessionConnection, reason: String) -> Bool {
@@ -44,7 +44,7 @@ extension BridgeSessionConnection {
         try? self.connection.onAck(AckView(frame: frame, in: bytes, version: .v5))
     }
 
-    /// Moves the oldest dead letters to the end of `link`'s queue, as far as they are in memory and it has room.
+    /// Moves the oldest dead letters that are in memory to the end of `link`'s queue, while that queue has room.
     ///
     /// - Returns: how many were moved.
     package func retryDeadLetters(limit: Int, on link: BridgeSessionConnection) -> Int {
@@ -79,7 +79,8 @@ extension BridgeSessionConnection {
 }
 
 extension BridgeQueue {
-    /// Appends a message of the bridge's other queue, without deferring its storage. The queue's size limit applies.
+    /// Appends a message from the bridge's other queue (outgoing or dead-letter), without deferring its storage. This
+    /// queue's size limit applies.
     ///
     /// - Returns: false if the disk has no room for it.
     fileprivate func adopt(_ original: MessageView, qos: QoS, retain: Bool) -> Bool {

@@ -6,7 +6,8 @@ extension BridgeSessionConnection {
     /// Whether the remote broker's retained messages can be compared with the local ones topic by topic.
     package var canCompareRetained: Bool { self.queue?.hasAllChangesInMemory ?? false }
 
-    /// Sends the retained messages of existing subscriptions again. Those that cannot be queued wait for the window.
+    /// Sends the retained messages of existing subscriptions again. Messages that cannot be queued wait until the
+    /// bridge is forwarding.
     package func resendRetained(filters: [String]) {
         guard let queue else { return }
         self.shard.beginTick()
@@ -14,14 +15,15 @@ extension BridgeSessionConnection {
         self.connection.pump()
     }
 
-    /// Starts a comparison, because the bridge is subscribing at the remote broker. The bridge marks the retained
-    /// messages that follow with a topic alias.
+    /// Starts comparing the remote broker's retained messages with the local ones, because the bridge is subscribing
+    /// there. The bridge uses a topic alias to mark the retained messages that it then receives.
     package func expectRemoteRetained() {
         guard let queue else { return }
         queue.bridge.remoteRetained = RemoteRetained(queue)
     }
 
-    /// The remote broker's retained messages have arrived, so imported ones can no longer replace newer ones there.
+    /// Sends the imported retained messages that were withheld. The remote broker's retained messages have arrived, so
+    /// an imported value can no longer overwrite a newer remote value.
     package func releaseImportedRetained() {
         guard let queue else { return }
         self.shard.beginTick()
@@ -33,13 +35,13 @@ extension BridgeSessionConnection {
     /// that it was sent before.
     package var hasRemoteKeptRetained: Bool { self.queue?.bridge.remoteRetained?.hasLocalTopics ?? false }
 
-    /// The remote broker has received the oldest retained messages that were sent at QoS 0.
+    /// Records that the remote broker has received the oldest `count` retained messages that were sent at QoS 0.
     package func confirmRetained(count: Int) {
         guard let bridge: BridgeSession = self.queue?.bridge else { return }
         bridge.unconfirmed.removeFirst(min(count, bridge.unconfirmed.count))
     }
 
-    /// The connection has ended, so the retained messages that were sent at QoS 0 and not confirmed may be lost.
+    /// Records the unconfirmed QoS 0 retained messages as missed, because they may have been lost with the connection.
     func abandonUnconfirmed() {
         guard let queue else { return }
         queue.bridge.hasReadRemote = false
@@ -48,7 +50,7 @@ extension BridgeSessionConnection {
 }
 
 extension Connection {
-    /// Whether the remote broker may have accepted a later value of the topic while this one was refused.
+    /// Whether the remote broker may have accepted a later value of the topic after it refused `message`.
     func hasForwardedNewer(of message: MessageView) -> Bool {
         self.session.flatMap { BridgeQueue($0, shard: self.shard) }?.isSuperseded(message) ?? false
     }

@@ -62,7 +62,7 @@ package final class BridgeSessionConnection {
 
     /// Forgets the identifiers of incoming QoS 2 messages, because the remote has lost its session and will reuse them.
     ///
-    /// - Parameter done: called, possibly at once, when that is stored and replicated.
+    /// - Parameter done: called, possibly at once, when the removal is stored and replicated.
     package func clearReceipts(then done: @escaping () -> Void = {}) {
         guard let session = self.session else { return done() }
         session.state.failedPrimary = nil
@@ -77,7 +77,7 @@ package final class BridgeSessionConnection {
 
     /// Encodes messages in flight again, for a bridge that retries them on the same connection.
     ///
-    /// If one is no longer in flight, the link is closed, so that the bridge starts over.
+    /// If any of the messages is no longer in flight, the link is closed, so that the bridge starts over.
     package func encodeInFlight(_ packetIDs: [UInt16]) -> ByteBuffer {
         if packetIDs.contains(where: { self.session?.state.queue.find($0) == nil }) { self.channel.close(promise: nil) }
         var packets: ByteBuffer = ByteBuffer()
@@ -98,7 +98,7 @@ package final class BridgeSessionConnection {
         return packets
     }
 
-    /// Calls `body` if the message is in flight. It must not modify this session's queue.
+    /// Calls `body` if the message is in flight. `body` must not modify this session's queue.
     func withInFlight(_ packetID: UInt16, _ body: (SessionQueue.Entry, MessageView) -> Void) {
         guard let session = self.session, let index = session.state.queue.find(packetID) else { return }
         let entry: SessionQueue.Entry = session.state.queue.entries[index]
@@ -122,8 +122,8 @@ extension Connection {
         self.shard.attach(self, Shard.SessionRequest(clientID: clientID, isCleanStart: false, expirySeconds: .max))
     }
 
-    /// Handles retained and oversized messages, which could disconnect an ordinary client. After a disconnect, the
-    /// remote broker would resend such a message forever.
+    /// Handles a bridge's retained and oversized messages without disconnecting the bridge, as could happen to an
+    /// ordinary client. After a disconnect, the remote broker would resend such a message forever.
     ///
     /// - Returns: false if the message was refused.
     func admitFromBridge(_ message: inout MessageView, _ packet: PublishedPacket) -> Bool {

@@ -33,7 +33,8 @@ extension Broker {
         try self.connectBridge(name: name + BridgeSession.deadLetterSuffix, window: 0, handler: handler)
     }
 
-    /// Replaces the policies, here and in promoted replicas. Sessions without one become orphaned.
+    /// Replaces the bridge policies in this broker and its promoted replicas. A session without a policy becomes
+    /// orphaned.
     package func setBridgePolicies(_ policies: [String: BridgeSessionPolicy]) async {
         self.shared.bridges.replace(with: policies)
         for shard in self.shards {
@@ -55,7 +56,8 @@ extension Broker {
         return sessions.values.sorted { $0.key < $1.key }
     }
 
-    /// A session that is moving between shards is reported several times. The largest report has its queue.
+    /// Adds or merges a status. A session that is moving between shards is reported several times, and the report with
+    /// the most messages is the one that describes its queue.
     private static func add(_ status: BridgeSessionStatus, to sessions: inout [String: BridgeSessionStatus]) {
         guard let known = sessions.updateValue(status, forKey: status.key) else { return }
         if known.queuedMessages > status.queuedMessages { sessions[status.key] = known }
@@ -101,7 +103,8 @@ extension Shard {
         return status
     }
 
-    /// Keeps a bridge's queue in the status while it is in a mailbox, where it would otherwise appear to be empty.
+    /// Keeps reporting a bridge's queue while its session is in a mailbox between shards. The queue would otherwise
+    /// appear to be empty.
     func noteBridgeTransfer(of session: Session, isPending: Bool) {
         guard let status = self.bridgeStatus(of: session) else { return }
         self.shared.bridgeTransfers.withLock { $0[status.key] = isPending ? status : nil }

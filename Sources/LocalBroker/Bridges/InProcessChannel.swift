@@ -9,7 +9,7 @@ import Synchronization
 /// - The channel is unwritable while the bytes that the peer has not read exceed `writeBufferWaterMark`.
 /// - After a close, including `.output`, the peer reads all flushed bytes even if `autoRead` is off, and then closes.
 ///
-/// Both ends stay in memory until one is closed. Close it before shutting down the event loop.
+/// Both ends stay in memory until one is closed. Close an end before shutting down the event loop.
 package final class InProcessChannel: Channel, Sendable {
     package let eventLoop: any EventLoop
     package let closeFuture: EventLoopFuture<Void>

@@ -5,7 +5,7 @@ import Synchronization
 ///
 /// Writes are copied into the peer's inbox, so that the writer can reuse its buffer at once without an allocation.
 final class InProcessChannelCore: ChannelCore {
-    /// A larger buffer is released after use.
+    /// A buffer with a larger capacity than this is released after use instead of being reused.
     private static let reusedBytesMax: Int = 256 * 1024
 
     let closePromise: EventLoopPromise<Void>
@@ -17,7 +17,7 @@ final class InProcessChannelCore: ChannelCore {
     /// Bytes written by the peer. Only the first `flushedBytes` may be read.
     private var inbox: ByteBuffer = ByteBuffer()
     private var flushedBytes: Int = 0
-    /// Becomes the inbox while the pipeline reads the previous one.
+    /// The buffer that becomes the inbox while the pipeline reads the previous inbox.
     private var spare: ByteBuffer = ByteBuffer()
     private var isAutoRead: Bool = true
     private var isReadPending: Bool = false

@@ -7,9 +7,9 @@ import Protocol
 /// | marker | meaning |
 /// |---|---|
 /// | `$bridge/missed/STAMP` | The remote may lack values with this timestamp or a later one. |
-/// | `$bridge/missed/deleted/TOPIC` | It may lack this deletion, which the retained store forgets after a while. |
-/// | `$bridge/missed/imported` | Imported values wait until those of the remote, which may be newer, have been read. |
-/// | `$bridge/missed/will/TOPIC` | The remote got a possibly false will. The topic's value follows a merge or repair. |
+/// | `$bridge/missed/deleted/TOPIC` | The remote may lack this deletion, which the retained store eventually forgets. |
+/// | `$bridge/missed/imported` | Imported values wait until the remote's values, which may be newer, have been read. |
+/// | `$bridge/missed/will/TOPIC` | The remote got a possibly false will. The topic is resent after a merge or repair. |
 struct MissedRetained {
     struct Change {
         let stamp: UInt64
@@ -44,7 +44,7 @@ struct MissedRetained {
         return summary.stamps != nil || summary.deletions > 0
     }
 
-    /// Ignores a message that is not retained.
+    /// Records a retained message as missed. Ignores a message that is not retained.
     func add(_ message: MessageView) {
         if message.retain { self.add(Change(message)) }
     }
@@ -66,7 +66,8 @@ struct MissedRetained {
         self.queue.session.mayBeReplaying = true
     }
 
-    /// Another copy's state has replaced the session's, or has been merged into it, and may have brought markers.
+    /// Updates the cached summary after another copy of the session has replaced this one or been merged into it. That
+    /// copy may have brought its own markers.
     func onArrived(_ state: SessionState) {
         guard var summary: Summary = self.queue.bridge.missed else { return }
         summary.stamps = Self.summary(of: state).stamps?.spanning(summary.stamps) ?? summary.stamps
@@ -74,7 +75,7 @@ struct MissedRetained {
         self.queue.bridge.missed = summary
     }
 
-    /// Starts a replay of the values, and queues as many deletions as there is room for.
+    /// Starts a replay of the missed values, and queues as many missed deletions as there is room for.
     func resend() {
         let (shard, session): (Shard, Session) = (self.queue.shard, self.queue.session)
         let rules: [FilterKey: HeldSubscription] = self.queue.outgoingSubscriptions
@@ -99,15 +100,15 @@ struct MissedRetained {
         shard.shared.routes.apply(change.operations)
     }
 
-    /// A retained will is forwarded although its client may still be connected on the other side of a network
-    /// partition.
+    /// Adds a marker for a retained will that is forwarded although its client may still be connected on the other side
+    /// of a network partition.
     func addPresumedWill(_ will: MessageView) {
         guard will.retain, self.queue.session.state.subscriptions.count < Self.deletionsMax else { return }
         self.addMarker(Self.willPrefix + will.topic)
     }
 
-    /// Corrects all marked wills after a merge. The copy from the other side of the partition may have sent these
-    /// topics' values earlier.
+    /// Resends the current values of all topics with a will marker after a merge. The session's copy on the other side
+    /// of the network partition may have sent those values before this copy sent the wills.
     func correctPresumedWills() {
         let markers = self.queue.session.state.subscriptions.keys.map(\.bytes).filter {
             $0.starts(with: Self.willPrefix)
@@ -220,7 +221,7 @@ extension BridgeQueue {
 }
 
 extension ClosedRange<UInt64> {
-    /// The smallest range that contains both.
+    /// The smallest range that contains both this range and `other`.
     func spanning(_ other: Self?) -> Self {
         guard let other else { return self }
         return Swift.min(self.lowerBound, other.lowerBound)...Swift.max(self.upperBound, other.upperBound)

@@ -13,8 +13,8 @@ struct OwedReleases {
 
     private var isStored: Bool { self.session.state.storedNumber != 0 }
 
-    /// Gives up on a PUBREL that many connections have left unanswered. Some clients disconnect if they do not know its
-    /// identifier, and would never get past it.
+    /// Gives up on the PUBRELs that several connections have left unacknowledged. Some clients disconnect when a PUBREL
+    /// has an unknown identifier, and would otherwise never stay connected.
     func onConnected() {
         guard self.session.state.owedReleases.count > 0, !self.session.isBridge else { return }
         let (key, now): (UInt64, NIODeadline) = (self.clientKey, self.shard.now)

@@ -1,7 +1,7 @@
 /// Compares the retained messages that a remote broker sends after a SUBSCRIBE with the local ones.
 ///
-/// A value that is unchanged is not published again. Neither is one that would replace a local change which the remote
-/// broker has yet to receive: the two brokers would end up with each other's value.
+/// A remote value is not published if it equals the local value. Nor is it published if it would replace a local change
+/// that the remote broker has yet to receive, because the two brokers would end up with each other's value.
 struct RemoteRetained {
     /// How far two equal expiry times may appear to differ, because they are forwarded as whole seconds and delayed by
     /// the link.

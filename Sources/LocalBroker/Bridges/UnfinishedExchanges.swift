@@ -3,7 +3,8 @@ import Protocol
 
 /// The outgoing QoS 2 messages of a bridge session that the remote broker may already have.
 ///
-/// Storage does not record that a message was sent. After a restart or failover, the whole first window counts.
+/// Storage does not record that a message was sent. After a restart or failover, every message in the queue's first
+/// window is therefore treated as possibly sent.
 package struct UnfinishedExchanges: Sendable {
     /// The messages' packet identifiers, oldest first. If the window extends into the queue's tail, the list also has
     /// identifiers that may not be in use.
@@ -36,8 +37,8 @@ extension UnfinishedExchanges {
         if remaining > 0, log.tail.count > 0 { self.addTail(of: log, window: window) }
     }
 
-    /// Adds the identifiers that the start of the tail may have. They are consecutive, except that a failover skips
-    /// some. Counting from both ends covers one such gap.
+    /// Adds the packet identifiers that the first messages of the tail may have. Identifiers are consecutive, except
+    /// that a failover skips some. Counting from both ends of the tail covers one such gap.
     private mutating func addTail(of log: SessionQueue, window: Int) {
         let cycle: Int = Int(UInt16.max)
         // The most entries that `SessionQueue` has in flight, including finished ones.

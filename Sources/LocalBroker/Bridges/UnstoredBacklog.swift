@@ -9,7 +9,8 @@ struct UnstoredBacklog {
     static let bytesMax: Int = 48 << 20
     /// The memory that the journal needs for a message in addition to its record.
     static let overheadBytes: Int = 200
-    /// How long publishers are slowed down without any progress, so that a failing disk cannot block them.
+    /// How long publishers are slowed down while storage makes no progress. The limit keeps a failing disk from
+    /// blocking them.
     static let timeout: TimeAmount = .seconds(5)
 
     private var requested: Int = 0

@@ -26,12 +26,12 @@ public enum BrokerEvent: Sendable {
     case published(Message, by: String)
     /// A published message had no subscribers on any node.
     case unrouted(Message, by: String)
-    /// The client with this identifier acknowledged a QoS 1 or 2 message. Messages sent before these events were
-    /// requested may not be reported.
+    /// The client with this identifier acknowledged a QoS 1 or 2 message. A message may go unreported if it was sent
+    /// before the application requested `acknowledged` events.
     case acknowledged(Message, by: String)
     /// Messages for a client were dropped.
     case dropped(DroppedMessages)
-    /// This number of events was dropped because the consumer's buffer was full.
+    /// The given number of events were dropped because the consumer's buffer was full.
     case missed(Int)
 }
 

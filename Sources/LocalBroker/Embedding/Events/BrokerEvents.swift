@@ -44,7 +44,7 @@ extension Broker {
     ///     switch event {
     ///     case .connected(let client): print("+", client.clientID)
     ///     case .disconnected(let client, let ending): print("-", client.clientID, ending)
-    ///     case .missed(let count): print("too slow for", count)  // ask `clients` how things are now
+    ///     case .missed(let count): print("too slow for", count)  // call `clients` for the current state
     ///     default: break
     ///     }
     /// }

@@ -30,8 +30,8 @@ struct ClientChangeHandler: Sendable {
 }
 
 extension Broker {
-    /// Calls `body` for every future change, in order for each client. It must return at once, because the broker waits
-    /// for it.
+    /// Calls `body` for every future change, in order for each client. `body` must return at once, because the broker
+    /// waits for it.
     ///
     /// - Parameter body: receives the client identifier and the change.
     package func onClientChange(_ body: @escaping @Sendable (String, ClientChange) -> Void) {

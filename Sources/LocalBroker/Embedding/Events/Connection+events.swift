@@ -13,7 +13,8 @@ extension Connection {
         if self.shard.notes(.connected) { self.shard.note(.connected(info)) }
     }
 
-    /// Must be called before the connection loses its session, and with it the client identifier.
+    /// Reports the disconnection. Call it while the connection still has its session, which holds the client
+    /// identifier.
     func noteDisconnected() {
         guard self.core.isAnnounced else { return }
         self.shard.notify(.disconnected(self.ending), of: self.clientID)

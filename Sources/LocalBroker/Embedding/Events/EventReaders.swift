@@ -41,7 +41,7 @@ final class EventReaders: Sendable {
         self.wanted.store(kinds.rawValue, ordering: .relaxed)
     }
 
-    /// Adds events to every feed before returning, so that the events that they cause are ordered after them.
+    /// Adds events to every feed before returning, so that any event that results from them is ordered after them.
     func add(_ events: [BrokerEvent]) {
         for feed in self.state.withLock({ $0.feeds }) { feed.add(events) }
     }

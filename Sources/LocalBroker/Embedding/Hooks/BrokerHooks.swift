@@ -3,7 +3,7 @@ public import Protocol
 /// Hooks that let an application validate, modify or refuse messages and subscriptions.
 ///
 /// Hooks run on the client's node, after limits, the ACL and the authorizer. Configure the same hooks on every node.
-/// While a hook runs, that client's later packets wait, including PINGREQ, so a slow hook can make it time out.
+/// While a hook runs, the client's later packets wait, including PINGREQ, so a slow hook can make the client time out.
 ///
 /// If a hook throws or exceeds ``timeoutSeconds``, the broker logs the failure and does not deliver the message. An
 /// MQTT 5 client receives 0x83. An MQTT 3 client that expects an acknowledgement is disconnected, so that it

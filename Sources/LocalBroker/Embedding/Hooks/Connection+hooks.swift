@@ -23,8 +23,8 @@ extension Connection {
     /// Calls a hook for `count` items, one after another.
     ///
     /// - Parameters:
-    ///   - deliversTogether: `then` needs all outcomes in one call.
-    ///   - then: called on this loop, even if the connection has ended in the meantime.
+    ///   - deliversTogether: whether `then` must receive all outcomes in one call.
+    ///   - then: called on the connection's event loop, even if the connection has ended in the meantime.
     @discardableResult
     func callHook<Response: Sendable>(
         _ hooks: ClientHooks,
@@ -67,7 +67,7 @@ extension Connection {
 
     // MARK: Waiting
 
-    /// Whether a packet must wait for a running hook. If so, it is handled again afterwards.
+    /// Whether a packet must wait for a running hook. If so, the packet is handled again after the hook returns.
     func waitsForHook() -> Bool {
         guard let hooks = self.clientAccess?.hooks, hooks.isBusy else { return false }
         self.holdBack(behind: hooks)
@@ -107,7 +107,7 @@ extension Connection {
             self.inbound.backoff.reset()
             if self.shard.now < access.endDeadline { self.resume() }
         }
-        // A connection that the client has closed was kept only for these packets.
+        // If the client has closed the connection, it was kept open only to handle the waiting packets.
         if self.isEnding, !access.isAuthorizing { self.onClosed() }
     }
 }

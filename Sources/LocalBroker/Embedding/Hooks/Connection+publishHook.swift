@@ -4,8 +4,8 @@ import Protocol
 
 /// Passes messages to the application's publish hook.
 ///
-/// The messages of one read are collected, and a task calls the hook for one after another. The client's later packets
-/// wait meanwhile. This preserves their order, and costs one thread switch per read.
+/// The messages of one socket read are collected, and a task calls the hook for each in turn. The client's later
+/// packets wait meanwhile. This preserves the order of packets, and costs one thread switch per read.
 extension Connection {
     /// The result of checking a message before it is routed.
     enum Permission {
@@ -96,7 +96,7 @@ extension Connection {
         return .isTaken
     }
 
-    /// The hook is called after the current read has been handled, so that it gets all messages of that read.
+    /// Starts a batch. The hook is called after the current read has been handled, so the batch gets all its messages.
     private func beginReview(_ hooks: ClientHooks, _ access: ClientAccess) -> PublishReview {
         let review = PublishReview(arrival: self.shard.nowMilliseconds)
         hooks.review = review

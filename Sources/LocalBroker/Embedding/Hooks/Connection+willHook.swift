@@ -17,7 +17,8 @@ extension Connection {
         }
         guard ruling == .unknown else { return self.runHook(about: will, request, access, then) }
         self.queryAuthorizer([request], access) { connection, responses, isComplete in
-            // Release the decision, because a held one never expires and would apply to the client's first message.
+            // Release the decision, because a held decision never expires and would apply to the client's first
+            // message.
             access.releaseHeld()
             if !isComplete, connection.isOpen {
                 // Many clients do not retry after "not authorized".

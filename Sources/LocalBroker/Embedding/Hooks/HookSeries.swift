@@ -10,9 +10,9 @@ struct HookFailure: Error {
 /// order, normally in one batch, because switching threads costs more than a fast call. If the hook takes longer than
 /// `batchDelay`, the available outcomes are delivered without waiting for the rest.
 ///
-/// Each call has a timeout. After it, the task is abandoned and a new task handles the remaining items. An abandoned
-/// task keeps its slot in the pool until it ends, which bounds their number. If such tasks hold all slots, a series
-/// that is waiting for a slot fails too.
+/// Each call has a timeout. When a call times out, its task is abandoned and a new task handles the remaining items. An
+/// abandoned task keeps its slot in the pool until it ends, which bounds the number of such tasks. If they hold all
+/// slots, a series that is waiting for a slot fails too.
 final class HookSeries<Response: Sendable>: Sendable {
     typealias Outcome = Result<Response, HookFailure>
 

@@ -10,7 +10,7 @@ extension Broker {
     /// The message bypasses the publish hook and authorization. Its properties are forwarded, except for the topic
     /// alias and subscription identifiers.
     ///
-    /// - Parameter publisher: The publisher's name. Messages with the same name stay in order, even across tasks.
+    /// - Parameter publisher: The publisher's name. Messages from one publisher stay in order, even across tasks.
     /// - Throws: ``BrokerRefusal`` if the message cannot be published or retained, or the broker has stopped. After a
     ///   storage error, subscribers may still have received it.
     public func publish(_ message: Message, as publisher: String = "") async throws(BrokerRefusal) {

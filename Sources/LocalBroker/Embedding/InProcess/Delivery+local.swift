@@ -11,7 +11,7 @@ struct LocalPublishing {
 
     /// The unpublished rest of the current batch.
     var batch: LocalBatch?
-    /// The calls whose messages were published in this turn.
+    /// The calls whose messages were published in the current turn of the event loop.
     var finished: [LocalReceipt] = []
     /// A cached placeholder session for the most recent publisher name.
     var publisher: Session?

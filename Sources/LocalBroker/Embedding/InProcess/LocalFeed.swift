@@ -96,7 +96,7 @@ final class LocalFeed: Sendable {
         }
     }
 
-    /// Waits until `next` may have something, or the task is cancelled.
+    /// Waits until `next` may have a record to return, the feed ends or the task is cancelled.
     func wait() async {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in

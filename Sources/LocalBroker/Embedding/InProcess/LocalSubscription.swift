@@ -11,7 +11,7 @@ final class LocalSubscription: Sendable {
     private let session: NIOLoopBound<Session>
     private let shard: Int
     private let filters: [[UInt8]]
-    /// The retained messages that have yet to be read. The flag avoids the lock once there are none.
+    /// The retained messages that have yet to be read. `hasRetained` avoids taking the lock once there are none.
     private let retained: Mutex<RetainedWalk>
     private let hasRetained = Atomic(true)
 
@@ -57,7 +57,7 @@ extension Broker {
     /// - Parameter filters: valid filters without duplicates.
     func subscribe(_ filters: [[UInt8]], _ buffer: FeedBuffer) async throws(BrokerRefusal) -> LocalSubscription {
         let feed = LocalFeed(buffer)
-        // Any shard will do.
+        // A subscription works equally well on any shard.
         let index = Int.random(in: 0..<self.shared.shardCount)
         let subscription: LocalSubscription? = await withCheckedContinuation { continuation in
             let isOpen = self.shared.inboxes[index].post(to: self.shared.mailboxes[index]) { shard in

@@ -57,6 +57,6 @@ struct RetainedWalk: Sendable {
 }
 
 extension BrokerShared {
-    /// The broker's clock, on any thread.
+    /// The time on the broker's clock. It can be read from any thread.
     var nowMilliseconds: UInt64 { self.clock.milliseconds(at: .now()) }
 }

@@ -6,7 +6,7 @@ struct FailedPrimary: Hashable, Sendable {
         var batch: UInt64
         /// The replica has the message.
         var isReplicated = false
-        /// The client has retransmitted the message, so any later use of the identifier is a new one.
+        /// The client has retransmitted the message, so any later use of the packet identifier is for a new message.
         var isRetransmitted = false
     }
 
@@ -35,7 +35,7 @@ struct FailedPrimary: Hashable, Sendable {
         return MessageOrigin.Earlier(node: self.node, batch: self.batch, isReplicated: false)
     }
 
-    /// The client has retransmitted all of its unacknowledged messages.
+    /// Records that the client has retransmitted all of its unacknowledged messages.
     mutating func endRepetition() {
         self.batch = .max
         self.messages = []

@@ -3,7 +3,7 @@
 /// Each shard numbers the messages of its own publishers in a stream that it chooses at random at startup.
 struct MessageID: Hashable, Sendable {
     static var size: Int { 16 }
-    /// For messages without an identity.
+    /// The value for a message that has no identity.
     static var absent: MessageID { MessageID(stream: 0, sequence: 0) }
 
     /// The top bit is clear on the wire, so that an identity cannot be mistaken for a `RetainedPublisher`.
@@ -19,8 +19,8 @@ struct MessageID: Hashable, Sendable {
     @inline(__always)
     var isReconciled: Bool { self.isPresent && (self.sequence < Self.replayOnlyBit || self.isWill) }
 
-    /// Removes and returns the identity at the end of a record's origin field. The field's length shows whether there
-    /// is one.
+    /// Removes and returns the identity at the end of a record's origin field. The field's length shows whether it
+    /// contains an identity.
     @inline(__always)
     static func take(from origin: inout UnsafeRawBufferPointer) -> MessageID {
         let hasPublisher = origin.first == RetainedPublisher.mark

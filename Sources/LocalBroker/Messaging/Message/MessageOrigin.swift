@@ -2,8 +2,9 @@ import NIOCore
 
 /// Identifies a QoS 2 message throughout the cluster, so that its retransmission can be recognized.
 ///
-/// The publisher's node adds it to the message. If that node fails before it has sent PUBREC, the publisher retransmits
-/// the message to another node. Each node can then tell from the origin whether it has already received the message.
+/// The publisher's node adds the origin to the message. If that node fails before it has sent PUBREC, the publisher
+/// retransmits the message to another node. Each node can then tell from the origin whether it has already received the
+/// message.
 package struct MessageOrigin: Hashable, Sendable {
     /// Describes the original of a retransmitted message, which was sent to a node that has failed.
     package struct Earlier: Hashable, Sendable {
@@ -14,8 +15,8 @@ package struct MessageOrigin: Hashable, Sendable {
         package var batch: UInt64
         /// The failed node's replica has the message, and so do the sessions in that replica.
         package var isReplicated: Bool
-        /// The original's number in `TakenMessages` at the node that reads this; 0 if it never arrived there. Each node
-        /// fills this in for itself.
+        /// The original message's number in the local node's `TakenMessages`; 0 if the original never arrived here.
+        /// Each node sets this field for itself.
         package var takenAs: UInt64 = 0
 
         package init(node: UInt64, batch: UInt64, isReplicated: Bool) {

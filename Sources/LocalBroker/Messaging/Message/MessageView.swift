@@ -3,8 +3,8 @@ package import Protocol
 
 /// A message that is being routed: pointers to its parts, without a copy.
 ///
-/// They point into a read buffer, a mailbox or a queue, and are valid only during the call that provides the view. To
-/// keep the message, copy it as a record (`MessageRecord`).
+/// The pointers refer to a read buffer, a mailbox or a queue, and are valid only during the call that provides the
+/// view. To keep the message, copy it as a record (`MessageRecord`).
 package struct MessageView {
     package var topic: UnsafeRawBufferPointer
     /// MQTT 5 property bytes without topic alias and message expiry; may be empty. Subscription identifiers are among
@@ -50,7 +50,7 @@ package struct MessageView {
     @inline(__always)
     var hasOnlyTime: Bool { self.origin.count == PublicationTime.size && self.origin[0] == 0 }
 
-    /// Whether the topic is one of the broker's own. Clients may only read these, apart from `ConnectionState`.
+    /// Whether the topic is `$SYS` or below it. Clients may not publish to such topics, except for `ConnectionState`.
     var isSystemTopic: Bool {
         guard self.topic.count >= 4, self.topic[0] == UInt8(ascii: "$"), self.topic.prefix(4).elementsEqual("$SYS".utf8)
         else { return false }

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// The share groups that a record between nodes is for. One member of each gets the message, and no other subscriber
-/// does.
+/// The share groups to which a record from another node is addressed. One member of each group gets the message, and no
+/// other subscriber does.
 ///
 /// ```
 /// key u32         the hash by which a hashing strategy chooses the member, big-endian

@@ -1,5 +1,5 @@
-/// When a message was first queued, or a retained will was published, in milliseconds since the Unix epoch. The will's
-/// ordering timestamp can be much earlier.
+/// When a message was first queued, or a retained will was published, in milliseconds since the Unix epoch. A will's
+/// `HybridTimestamp` can be much earlier than its publication.
 ///
 /// The time is a big-endian `u64` in the record's origin field, in place of a `MessageOrigin`. Earlier releases ignore
 /// it, because it is too short to be a `MessageOrigin`.

@@ -10,8 +10,8 @@ import NIOCore
 /// length u8, user name; empty for none
 /// ```
 ///
-/// Longer names are truncated, so their ACL rules do not apply. If the client's listener has its own ACL file, the
-/// client identifier is preceded by the listener's name and NUL, which no identifier contains.
+/// A name longer than 255 bytes is truncated, so its ACL rules do not apply. If the client's listener has its own ACL
+/// file, the client identifier is preceded by the listener's name and NUL, which no identifier contains.
 enum RetainedPublisher {
     static let mark: UInt8 = 0xFF
 
@@ -24,7 +24,7 @@ enum RetainedPublisher {
         }
     }
 
-    /// The two parts of an origin. Each may be empty.
+    /// Splits an origin field into its `RetainedPublisher` and the remaining bytes. Either part may be empty.
     static func split(
         _ origin: UnsafeRawBufferPointer
     ) -> (publisher: UnsafeRawBufferPointer, rest: UnsafeRawBufferPointer) {

@@ -7,7 +7,7 @@ struct PacketIDSet: Sendable {
     private var pages: [[UInt64]] = []
     private(set) var count = 0
 
-    /// True if the identifier was not in the set.
+    /// Adds an identifier. Returns true if it was not already in the set.
     mutating func insert(_ packetID: UInt16) -> Bool {
         if self.pages.isEmpty { self.pages = Array(repeating: [], count: 16) }
         let (page, word, bit) = Self.position(packetID)
@@ -18,7 +18,7 @@ struct PacketIDSet: Sendable {
         return true
     }
 
-    /// True if the identifier was in the set.
+    /// Removes an identifier. Returns true if it was in the set.
     mutating func remove(_ packetID: UInt16) -> Bool {
         guard self.contains(packetID) else { return false }
         let (page, word, bit) = Self.position(packetID)

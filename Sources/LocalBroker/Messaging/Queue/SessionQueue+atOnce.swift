@@ -43,9 +43,9 @@ extension SessionQueue {
         return entry.packetID
     }
 
-    /// A fast `onAck` for the oldest message, if that was sent on this connection. It adds nothing to `changes`.
+    /// A fast path of `onAck` for the oldest message, if it was sent on this connection. Adds nothing to `changes`.
     ///
-    /// - Returns: the number under which the message is stored, or 0; nil if `onAck` must follow.
+    /// - Returns: the message's number in storage, or 0 if it is not stored; nil if the caller must use `onAck`.
     @inline(__always)
     mutating func finishFirst(_ packetID: UInt16) -> UInt64? {
         guard self.resendIndex > 0, let first = self.entries.first, first.packetID == packetID,

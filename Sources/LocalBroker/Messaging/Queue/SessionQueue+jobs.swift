@@ -24,7 +24,7 @@ extension SessionQueue {
     ///
     /// - Parameter keys: the keys of the entries to remove. On return, it contains the keys that were not found.
     mutating func remove(_ keys: inout Set<UInt64>) {
-        // Backwards, because finishing the first entry shifts the others.
+        // Iterate backwards, because finishing the first entry shifts the others.
         for offset in (0..<self.inFlight).reversed() where self.entry(offset).state != .done {
             // An entry without a record has the offset of the next one.
             guard self.entry(offset).hasRecord, keys.remove(self.entry(offset).key) != nil else { continue }

@@ -76,8 +76,8 @@ extension SessionQueue {
         }
     }
 
-    /// Gives stored numbers to messages in flight that came from another node. They keep their packet identifiers.
-    /// Later messages must not have numbers yet.
+    /// Assigns storage numbers to the messages in flight that came from another node. They keep their packet
+    /// identifiers. Later messages must not have numbers yet.
     mutating func numberMigrated(
         _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
         _ body: (Entry, UnsafeRawBufferPointer) -> Void

@@ -58,7 +58,7 @@ extension SessionQueue {
 
     /// Appends a message from storage, at startup or from the tail.
     ///
-    /// If the client has received it, all messages before it must have been sent too.
+    /// If the client has sent PUBREC for the message, all earlier messages were sent too, and are treated as in flight.
     mutating func restore(_ record: UnsafeRawBufferPointer, _ entry: Entry) {
         var entry = entry
         entry.offset = self.base + UInt64(self.bytes.readableBytes)

@@ -6,12 +6,12 @@ extension SessionQueue {
     /// The messages that are only in storage. While there are any, all newer messages join them.
     struct Tail: Sendable {
         var count = 0
-        /// Bytes of their records.
+        /// The total size of the tail's records, in bytes.
         var bytes = 0
         /// The tail's messages have higher numbers than this, and those in memory do not.
         var after: UInt64 = 0
-        /// The packet identifier of the tail's oldest message. After a removal, it assumes that identifiers are
-        /// consecutive.
+        /// The packet identifier of the tail's oldest message. After a removal, the value is an estimate that assumes
+        /// consecutive identifiers.
         var firstPacketID: UInt16?
     }
 
@@ -78,7 +78,7 @@ extension SessionQueue {
         self.tail.bytes += Int(stored.size)
     }
 
-    /// Like `restoreInTail`, for many messages. The tail must not be empty.
+    /// Adds many stored messages to the tail at once, as `restoreInTail` does for one. The tail must not be empty.
     mutating func extendTail(_ summary: TailSummary) {
         guard let last = summary.messages.last else { return }
         self.lastMessage = last

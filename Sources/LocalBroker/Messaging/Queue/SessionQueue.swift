@@ -70,21 +70,23 @@ struct SessionQueue: Sendable {
     /// A queue with this many waiting bytes is likely to grow further. It then gets a buffer that grows without
     /// copying, and whose memory returns to the system when it is freed.
     private static let largeBytes = 16 * 1024
-    /// Replaces `largeBytes` when the bytes are in flight. It is higher because most such messages are soon finished,
-    /// and each page of a large buffer costs a page fault. Only a client that does not read keeps many in flight.
+    /// The threshold that replaces `largeBytes` for messages in flight. It is higher because most such messages are
+    /// soon finished, and each page of a large buffer costs a page fault. Only a client that does not read keeps many
+    /// in flight.
     private static let largeInFlightBytes = 96 * 1024
-    /// Shared by all queues until their first message, because even an empty `CircularBuffer` allocates.
+    /// An empty buffer that all queues share until their first message, because even an empty `CircularBuffer`
+    /// allocates.
     private static let noEntries: CircularBuffer<Entry> = CircularBuffer(initialCapacity: 1)
 
-    /// Begins with the oldest unfinished entry. The first `inFlight` have been sent.
+    /// The entries in memory, starting with the oldest unfinished one. The first `inFlight` entries have been sent.
     var entries: CircularBuffer<Entry>
     var inFlight = 0
     var unfinishedInFlight = 0
     /// The next entry in flight that must be sent again after a reconnect; equals `inFlight` if there is none.
     var resendIndex = 0
-    /// Unfinished entries from `resendIndex` on: not yet sent on this connection.
+    /// The number of unfinished entries from `resendIndex` on, which have not been sent on this connection yet.
     private(set) var unsentRetransmissions = 0
-    /// Dropped entries. They lie between those in flight and those that wait.
+    /// The number of dropped entries. They lie between the entries in flight and the waiting entries.
     var dropped = 0
     /// QoS 0 messages that have not been sent.
     var atMostOnce = 0
@@ -176,7 +178,8 @@ struct SessionQueue: Sendable {
         return self.bytes.readableBytes - start
     }
 
-    /// A stored message gets its packet identifier at once, so that nothing must be stored when it is sent.
+    /// Sets an entry's storage number. The entry also gets its packet identifier now, so that sending it needs no write
+    /// to storage.
     mutating func setNumber(_ number: UInt64, of entry: inout Entry) {
         assert(number > self.lastMessage, "numbers rise")
         self.lastMessage = number
@@ -184,7 +187,8 @@ struct SessionQueue: Sendable {
         if entry.packetID == 0 { entry.packetID = self.nextPacketID() }
     }
 
-    /// Identifiers are consecutive, which keeps those in flight distinct and lets `find` avoid a search.
+    /// Returns the next packet identifier. Identifiers are consecutive, which keeps those in flight distinct and lets
+    /// `find` avoid a search.
     mutating func nextPacketID() -> UInt16 {
         self.lastPacketID = self.packetID(after: self.lastPacketID)
         return self.lastPacketID
@@ -280,7 +284,7 @@ struct SessionQueue: Sendable {
         if self.entries[index].message != 0 { self.changes.append(.received(self.entries[index])) }
     }
 
-    /// The client has completed a QoS 2 message. [MQTT-4.3.3-5]
+    /// Handles a PUBCOMP. Returns false if no message is waiting for it. [MQTT-4.3.3-5]
     mutating func onComplete(_ packetID: UInt16) -> Bool {
         guard let index = self.find(packetID), self.entries[index].state == .awaitingComplete else { return false }
         self.finish(index)
@@ -312,7 +316,7 @@ struct SessionQueue: Sendable {
     }
 
     /// Whether the next entry in flight may be sent again. The new connection may have a smaller window than the
-    /// earlier one; a PUBREL needs no room in it. [MQTT-3.3.4-9]
+    /// earlier connection, but a PUBREL does not count against the window. [MQTT-3.3.4-9]
     mutating func canResend(window: Int) -> Bool {
         while self.resendIndex < self.inFlight {
             switch self.entry(self.resendIndex).state {

@@ -1,7 +1,7 @@
 /// Short numbers for a session's shared subscriptions, so that a queued message needs only two bytes to refer to its
 /// subscription.
 ///
-/// A number stays in use while the subscription exists, or any message that was queued for it.
+/// A number stays in use as long as its subscription exists or a message for that subscription is queued.
 struct ShareNumbers: Sendable {
     private var numbers: [FilterKey: UInt16] = [:]
     private var filters: [UInt16: [UInt8]] = [:]

@@ -10,7 +10,7 @@ struct TailRead: Sendable {
     var includesPostponed: Bool = false
     /// Called by the writer's task with the messages that were found.
     var reply: @Sendable ([StoredMessage]) -> Void
-    /// If set, the records of deliveries for which it returns false may be omitted.
+    /// An optional predicate. The record of a delivery may be omitted if the predicate returns false for the delivery.
     var wantsRecord: (@Sendable (Stored.Delivery) -> Bool)?
 }
 

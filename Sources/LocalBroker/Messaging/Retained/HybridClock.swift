@@ -1,9 +1,9 @@
 /// Creates timestamps that always increase, regardless of the physical clock, and that exceed all those seen from
 /// peers.
 ///
-/// It may run ahead of the physical clock, but only by a bounded time. Otherwise one node with a wrong clock would
-/// permanently push all others into the future. To supersede such a node's stamp, use the stamp that directly follows
-/// it.
+/// The clock may run ahead of the physical clock, but only by a bounded time. Otherwise one node with a wrong clock
+/// would permanently push all others into the future. To supersede a stamp from such a node, use that stamp's immediate
+/// successor.
 ///
 /// The type has no clock of its own; the caller passes the physical time. With more than 65,536 stamps in one
 /// millisecond, the counter carries over, so the clock briefly runs ahead instead of waiting.

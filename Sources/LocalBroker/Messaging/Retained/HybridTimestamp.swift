@@ -26,8 +26,8 @@ package struct HybridTimestamp: Comparable, Hashable, Sendable {
 
     /// This stamp or the next one, whichever has the right parity: deletions have odd counters, and messages even ones.
     ///
-    /// Two nodes may create the same stamp for a topic at the same moment. Without the parity, if one deleted a message
-    /// and the other published one, each would keep its own result, because a deletion with a message's stamp only
+    /// Two nodes may create the same stamp for a topic at the same moment, one for a deletion and the other for a
+    /// message. Without the parity, each node would keep its own result, because a deletion with a message's stamp only
     /// means that the message has expired.
     func next(isDeletion: Bool) -> HybridTimestamp {
         self.isDeletion == isDeletion || self.rawValue == .max ? self : HybridTimestamp(rawValue: self.rawValue + 1)

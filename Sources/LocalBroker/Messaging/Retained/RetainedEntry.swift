@@ -12,16 +12,16 @@ package final class RetainedEntry: Sendable {
     let topicHash: UInt64
     /// The entry's contribution to the digest of its bucket.
     let digest: UInt64
-    /// The epoch of the connection that published the value; 0 unless it was connected to this process. It is neither
-    /// stored nor sent to peers.
+    /// The epoch of the connection that published the value; 0 unless that connection was to this process. The epoch is
+    /// neither stored nor sent to peers.
     private let writerEpoch: UInt64
     // The remaining properties share one word, so that an entry fits an allocation of 80 bytes.
     private let writerClient: UInt32
     private let topicLength: UInt16
     /// The topic was cleared, or its message has expired. Then the record is empty.
     package let isTombstone: Bool
-    /// A tombstone that is kept beyond its lifetime for an absent member. It adds nothing to the digests, so nodes that
-    /// have already removed it still count as equal.
+    /// Whether this is a tombstone that is kept beyond its lifetime because a cluster member is absent. It adds nothing
+    /// to the digests, so this node's digests still match those of nodes that have removed the tombstone.
     let isDormant: Bool
 
     private var topicCount: Int { Int(self.topicLength) }
@@ -76,7 +76,7 @@ package final class RetainedEntry: Sendable {
     /// Whether a connection to this process published the value. Connections without an epoch are not recorded.
     var isLocal: Bool { self.writerEpoch != 0 }
 
-    /// Whether any connection of this connection's client published the value to this process.
+    /// Whether the value was published to this process by the client of `connection`, over any of its connections.
     func isWritten(by connection: AcceptedConnection) -> Bool {
         self.isLocal && self.writerClient == UInt32(truncatingIfNeeded: connection.client)
     }
@@ -145,7 +145,7 @@ package final class RetainedEntry: Sendable {
 }
 
 extension RetainedEntry {
-    /// In the store, a publication time marks a will.
+    /// Whether the message is a will. In the retained store, only wills have a `PublicationTime`.
     var isWill: Bool { self.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) != nil } }
 
     var publicationTime: UInt64 {

@@ -1,8 +1,8 @@
 /// Matches a topic filter against topics in sorted order. For a topic that does not match, it gives the earliest key at
 /// which the next match can be.
 ///
-/// Subtrees without a match are skipped by one search each. So a walk takes time in proportion to the part of the topic
-/// tree that the filter's levels lead through, not to the whole store.
+/// Each subtree without a match is skipped with one search. The time for a walk therefore depends on the part of the
+/// topic tree that the filter can reach, not on the size of the store.
 struct RetainedFilter {
     enum Decision: Equatable {
         case match
@@ -63,8 +63,8 @@ struct RetainedFilter {
             return .skip(to: [0x25])
         }
         var start = 0
-        // The end of the last level under a wildcard. If the levels after it have no further match, the walk continues
-        // with the next topic at that level.
+        // The end offset of the last topic level that a `+` matched. If nothing below that level can match any more,
+        // the walk continues with the level's next sibling.
         var free: Int?
         for level in self.levels {
             if case .multiLevel = level {

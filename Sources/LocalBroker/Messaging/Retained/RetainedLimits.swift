@@ -1,13 +1,14 @@
 /// How much the retained store may hold, and how long it remembers cleared topics.
 package struct RetainedLimits: Sendable, Equatable {
-    /// The maximum number of messages, and separately of tombstones. Beyond it, the oldest tombstones are dropped.
+    /// The maximum number of messages. The same limit applies separately to tombstones, of which the oldest are
+    /// dropped.
     package var countMax: Int
     /// How many bytes the topics and records of all entries may have. Each entry takes about 150 bytes more.
     package var bytesMax: Int
     /// How long a tombstone is kept while no member is absent.
     package var tombstoneMilliseconds: UInt64
-    /// The tombstone lifetime for expired messages. It can be short, as they expire on all nodes at nearly the same
-    /// time.
+    /// The tombstone lifetime for expired messages. It can be short, because a message expires on all nodes at nearly
+    /// the same time.
     package static let expiredTombstoneMilliseconds: UInt64 = 60_000
     /// How many tombstones are kept beyond their lifetime for absent members.
     static let dormantMax: Int = 100_000
@@ -29,9 +30,9 @@ package enum RetainedOutcome: Sendable, Equatable {
     case stored
     /// The store has the same value, or a later one.
     case superseded
-    /// The store is full: 0x97 Quota exceeded for the publisher.
+    /// The store has reached `countMax`. The publisher gets 0x97 (Quota exceeded).
     case countLimit
-    /// The store is full: 0x97 Quota exceeded for the publisher.
+    /// The message would exceed `bytesMax`. The publisher gets 0x97 (Quota exceeded).
     case bytesLimit
 }
 
@@ -39,7 +40,7 @@ package enum RetainedOutcome: Sendable, Equatable {
 package enum RetainedOrigin: Sendable {
     /// A client of this node. The limits apply.
     case client
-    /// A peer that has already accepted the message. Twice the limits apply, so that nodes converge even if they fill
+    /// A peer that has already accepted the message. The limits are doubled, so that nodes converge even if they fill
     /// up at the same time.
     case peer
 }

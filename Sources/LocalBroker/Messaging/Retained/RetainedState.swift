@@ -20,9 +20,9 @@ struct RetainedState {
     private var freeSlots: [UInt32] = []
     private(set) var byTopic = RetainedIndex()
     private var byHash = RetainedHashIndex()
-    /// Messages by expiry.
+    /// The deadlines at which messages expire.
     private var expiries: Heap<RetainedDeadline> = Heap()
-    /// Tombstones by when they are forgotten.
+    /// The deadlines at which tombstones reach the end of their lifetime.
     private var tombstones: Heap<RetainedDeadline> = Heap()
     /// Dormant tombstones, which are kept beyond their lifetime.
     private var dormant: Heap<RetainedDeadline> = Heap()
@@ -110,7 +110,7 @@ struct RetainedState {
         isCorrection: Bool = false,
         nowMilliseconds: UInt64
     ) -> RetainedOutcome {
-        // Purging more than one entry for each change keeps the store free of outdated ones.
+        // Each change purges several entries, so outdated entries are removed faster than they can accumulate.
         _ = self.purge(nowMilliseconds: nowMilliseconds, limit: Self.purgedPerChange)
         while self.dormantCount > 0, !new.isTombstone, self.bytes + new.bytes > self.limits.bytesMax {
             self.hasDroppedTombstones = self.keepsTombstones

@@ -15,7 +15,7 @@ package final class RetainedStore: Sendable {
     private let state: Mutex<RetainedState>
     let tombstoneMilliseconds: UInt64
 
-    /// - Parameter notesRemovals: set this if `takeRemovals` is called now and then.
+    /// - Parameter notesRemovals: whether to record removed topics. The caller must then call `takeRemovals` regularly.
     package init(limits: RetainedLimits = RetainedLimits(), notesRemovals: Bool = false) {
         self.state = Mutex(RetainedState(limits: limits, notesRemovals: notesRemovals))
         self.tombstoneMilliseconds = limits.tombstoneMilliseconds
@@ -120,7 +120,7 @@ package final class RetainedStore: Sendable {
 
     /// Removes expired messages and old tombstones. Must be called now and then.
     ///
-    /// - Returns: false if more is due: call again.
+    /// - Returns: false if the limit was reached, in which case the caller should call this method again.
     @discardableResult
     package func purge(nowMilliseconds: UInt64, limit: Int = 1024) -> Bool {
         self.state.withLock { $0.purge(nowMilliseconds: nowMilliseconds, limit: limit) }
@@ -239,8 +239,8 @@ package final class RetainedStore: Sendable {
 
     /// All entries of a bucket, with tombstones, ordered by topic hash.
     ///
-    /// A peer needs only the topic and stamp of a tombstone. The tombstone's record is empty, so the caller must build
-    /// one from them.
+    /// A peer needs only the topic and stamp of a tombstone. A tombstone's record is empty, so the caller must build a
+    /// record from the topic and stamp.
     package func entries(
         inBucket bucket: Int,
         from cursor: RetainedBucketCursor = .start,

@@ -19,7 +19,7 @@ import Darwin
 struct EdgeTable {
     /// Each slot has the tag in its high half and the child in its low half. 0 means empty, as no child has index 0.
     private(set) var slots: UnsafeMutablePointer<UInt64>
-    /// The home of a tag is `tag >> shift`.
+    /// A tag's home slot, where probing starts, is `tag >> shift`.
     private(set) var shift: UInt32
     private(set) var count = 0
 

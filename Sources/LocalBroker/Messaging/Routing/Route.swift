@@ -59,7 +59,7 @@ package struct Route: Hashable, Sendable {
     /// connected clients.
     package var subscriptionIdentifier: UInt32
     package var options: SubscriptionOptions
-    /// Only while all routes of a peer are being replaced: 1 if the route is in the new set. Always 0 in a published
+    /// 1 if the route is in the new set while all routes of a peer are being replaced. It is always 0 in a published
     /// table.
     var mark: UInt8 = 0
     /// For a member of a share group, the subscription's number in the session's `ShareNumbers`. For a peer in a group,

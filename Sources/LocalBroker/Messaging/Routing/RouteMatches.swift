@@ -1,8 +1,8 @@
 /// The result of matching a topic: one run of routes for each matching filter.
 ///
-/// The shard reuses it for every publish, so it allocates only while it grows. The runs point into the routing table,
-/// and are valid until the reader leaves. A subscriber with several matching filters occurs in several runs, but never
-/// twice in one.
+/// The shard reuses one value for every publish, so memory is allocated only when the value grows. The runs point into
+/// the routing table, and are valid until the reader leaves the table. A subscriber with several matching filters
+/// occurs in several runs, but never twice in one.
 ///
 /// Owned by one event loop.
 package struct RouteMatches: ~Copyable {
@@ -60,7 +60,7 @@ package struct RouteMatches: ~Copyable {
     /// Precondition: `count` > 0 and the topic has no wildcards.
     mutating func collect(_ view: RouteTrieView, topic: UnsafeRawPointer, count: Int) {
         self.removeAll()
-        // [MQTT-4.7.2-1]
+        // A filter that begins with a wildcard must not match a topic that begins with "$". [MQTT-4.7.2-1]
         var node = topic.load(as: UInt8.self) == 0x24 ? RouteTrie.dollarRoot : RouteTrie.root
         var level = 0
         var levelsKnown = 0

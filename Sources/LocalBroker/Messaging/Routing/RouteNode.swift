@@ -61,7 +61,7 @@ struct LiteralChildren {
     }
 }
 
-/// One level of the filter trie, 48 bytes. Wildcards are fields, not children with magic names.
+/// One level of the filter trie, in 48 bytes. The wildcards `+` and `#` are stored in fields, not as named children.
 struct RouteNode {
     /// Routes of the filter that ends here.
     var exact = RouteRun()

@@ -1,4 +1,4 @@
-/// How far a batch has been applied to one copy.
+/// How far a batch of operations has been applied to one copy of the routing table.
 struct RouteCursor {
     var operation = 0
     /// Changes of the current operation already made.

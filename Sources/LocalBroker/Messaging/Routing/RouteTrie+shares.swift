@@ -70,7 +70,7 @@ extension RouteTrie {
         }
     }
 
-    /// A member's session has moved to another shard.
+    /// Updates a member's route after its session has moved to another shard.
     func retargetMember(_ filter: [UInt8], from: SubscriberID, to: SubscriberID) {
         guard let group = self.groups.number(of: filter) else { return }
         for kind in [RunLocation.Kind.present, .offline] {
@@ -88,7 +88,7 @@ extension RouteTrie {
         self.remove(position: position, at: location)
     }
 
-    /// A group ends with the last of its members.
+    /// Removes a group if it has no members left.
     private func endGroupIfEmpty(_ group: UInt32, _ filter: [UInt8]) {
         let members = self.groups.base[Int(group)]
         guard members.isEmpty else { return }

@@ -23,8 +23,8 @@ final class RouteTrie {
     static let root: UInt32 = 1
     static let dollarRoot: UInt32 = 2
 
-    // Exempt from the runtime's exclusivity checks, which cost a twentieth of a change: no closure or callback runs
-    // while a field is being changed.
+    // These fields are exempt from the runtime's exclusivity checks, which take 5 % of the time of a change. That is
+    // safe because no closure or callback runs while a field is being changed.
     let seed: UInt64
     @exclusivity(unchecked) var nodes: UnsafeMutablePointer<RouteNode>
     @exclusivity(unchecked) var nodeCapacity: Int

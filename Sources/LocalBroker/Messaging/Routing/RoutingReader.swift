@@ -1,7 +1,7 @@
 import Synchronization
 
-/// Records which copy a reader is in. It has its own cache lines, because the reader writes it twice per tick and only
-/// the writer reads it.
+/// Records which copy of the routing table a reader is using. The state has its own cache lines, because the reader
+/// writes it twice per tick and only the writer reads it.
 final class ReaderState: Sendable {
     // There are 128 bytes of padding on both sides, because processors fetch cache lines in pairs.
     private let before: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)

@@ -3,6 +3,6 @@ package struct RoutingStatistics: Sendable, Equatable {
     /// Filters with at least one receiver.
     package var filterCount: Int
     package var routeCount: Int
-    /// Memory of both copies, unused capacity included.
+    /// The memory of both copies of the table in bytes, including unused capacity.
     package var bytes: Int
 }

@@ -23,8 +23,8 @@ import Synchronization
 /// - The `writer` lock excludes a second writer, and `requests` ensures that no request is missed.
 ///
 /// **With one reader** on a known thread, there is only one copy, which halves the work and the memory. That thread
-/// both reads and changes it, never at the same time, and calls from other threads leave their batches to it. A batch
-/// that is applied in several slices can then be partly visible before it is `published`.
+/// both reads and changes the copy, never at the same time, and also applies the batches that other threads submit. A
+/// batch that is applied in several slices can then be partly visible before it is `published`.
 package final class RoutingTable: @unchecked Sendable {
     /// The copies with index 0 and 1. They are the same object in a single-copy table.
     private let left: RouteTrie
@@ -59,9 +59,9 @@ package final class RoutingTable: @unchecked Sendable {
 
     /// The thread of a table's one reader.
     package struct OnlyReader: Sendable {
-        /// Whether the caller is that thread.
+        /// Whether the caller is running on the reader's thread.
         var isCurrent: @Sendable () -> Bool
-        /// Must cause a call of `poll()` on that thread.
+        /// Must arrange for `poll()` to be called on the reader's thread.
         var wake: @Sendable (RoutingTable) -> Void
 
         package init(isCurrent: @escaping @Sendable () -> Bool, wake: @escaping @Sendable (RoutingTable) -> Void) {
@@ -115,8 +115,8 @@ package final class RoutingTable: @unchecked Sendable {
     /// table.
     ///
     /// - Parameters:
-    ///   - published: called when every publish that enters from now on sees the batch.
-    ///   - quiesced: called when no reader is inside a copy without the batch any more.
+    ///   - published: called once every reader that enters the table will see the batch.
+    ///   - quiesced: called once no reader is still inside a copy that lacks the batch.
     ///
     /// The callbacks are called from any thread, without a lock held, possibly before this returns. They may call
     /// `apply`.
@@ -162,8 +162,8 @@ package final class RoutingTable: @unchecked Sendable {
     ///
     /// Takes time in proportion to the table. It delays the writer, but blocks neither readers nor callers of `apply`.
     ///
-    /// - Parameter onChange: called under the writer's lock, so it must only post somewhere, and must not call the
-    ///   table.
+    /// - Parameter onChange: called under the writer's lock, so it must only forward the changes, and must not call
+    ///   the table.
     /// - Returns: this node's existing routes, which are not reported to `onChange`.
     package func observe(_ onChange: @escaping @Sendable ([RouteChange]) -> Void) -> [RouteChange] {
         let routes = self.writer.withLock { writer in
@@ -235,7 +235,8 @@ package final class RoutingTable: @unchecked Sendable {
 
     // MARK: The writer
 
-    /// Does as much of the writer's work as possible, or ensures that the thread currently acting as the writer does.
+    /// Does as much of the writer's work as possible. If another thread is acting as the writer, leaves it a request to
+    /// do the work.
     private func advance() {
         if let onlyReader, !onlyReader.isCurrent() {
             onlyReader.wake(self)

@@ -6,7 +6,8 @@ struct RunIndex {
     let routes: UnsafeMutablePointer<Route>
     /// The number of session routes at QoS 0, 1 and 2, and the number of persistent ones above QoS 0.
     let sessions: UnsafeMutablePointer<UInt32>
-    /// Position + 1; 0 is empty. Twice as many slots as routes, so a probe is short.
+    /// The hash table's slots. Each holds a route's position plus 1, or 0 if it is empty. There are twice as many slots
+    /// as routes, so a probe is short.
     let positions: UnsafeMutablePointer<UInt32>
     private let bits: UInt64
     private let seed: UInt64

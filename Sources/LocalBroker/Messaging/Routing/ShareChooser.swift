@@ -8,7 +8,7 @@ import Darwin
 
 /// Chooses the member of a share group that gets a message.
 ///
-/// A peer represents all of its members, and chooses among them when it receives the message.
+/// A peer represents all the group's members on that node, and chooses among them when it receives the message.
 ///
 /// Owned by one event loop.
 struct ShareChooser {
@@ -18,7 +18,7 @@ struct ShareChooser {
         var key: UInt32 = 0
         /// Choose only among this node's own members.
         var isOwnOnly = false
-        /// A peer sent the message. It must not circulate among nodes that the members have left.
+        /// Whether a peer sent the message. Such a message must not circulate among nodes that the members have left.
         var isForwarded: Bool = false
     }
 
@@ -33,7 +33,8 @@ struct ShareChooser {
     private static let candidatesMax = 4
 
     let strategy: BrokerConfiguration.ShareStrategy
-    /// The first turn. It differs between loops, so that they do not all choose the same member at once.
+    /// The round-robin position at which each group starts. It differs between event loops, so that they do not all
+    /// choose the same member at once.
     private let start: UInt32
     /// The next turn of each group, by the group's number.
     private var turns: [UInt32] = []
@@ -46,7 +47,8 @@ struct ShareChooser {
         self.start = UInt32(truncatingIfNeeded: start)
     }
 
-    /// Whether the strategy ties messages to one member, so that they must not move to another when it is busy.
+    /// Whether the strategy ties messages to one member, so that they must not move to another member when that member
+    /// is busy.
     var hasAffinity: Bool { [.sticky, .hashClient, .hashTopic].contains(self.strategy) }
 
     /// - Parameters:
@@ -134,7 +136,7 @@ struct ShareChooser {
         return self.turns[Int(number)]
     }
 
-    /// Steps by the golden ratio, so that any number of turns is spread evenly.
+    /// Maps a turn to one of `count` positions. Stepping by the golden ratio spreads any number of turns evenly.
     private static func spread(_ turn: UInt32, over count: Int) -> Int {
         Int((UInt64(turn &* 0x9E37_79B1) &* UInt64(count)) >> 32)
     }

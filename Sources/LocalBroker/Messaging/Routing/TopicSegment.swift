@@ -27,7 +27,8 @@ struct TopicSegment {
         while true {
             let rest = count - position
             var word = Self.load(base, at: position, rest: rest, count: count)
-            // The lowest byte equal to "/" is found exactly; padding is zero and never equal.
+            // This bit trick finds the first "/" in the word without false matches. Padding is zero, so it never
+            // matches.
             let difference = word ^ 0x2f2f_2f2f_2f2f_2f2f
             let separators = (difference &- 0x0101_0101_0101_0101) & ~difference & 0x8080_8080_8080_8080
             var length = min(rest, 8)

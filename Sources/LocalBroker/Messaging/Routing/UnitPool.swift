@@ -23,10 +23,10 @@ struct UnitPool {
 
     private(set) var base: UnsafeMutableRawPointer
     private(set) var capacity: Int
-    /// Units handed out or in free lists. Unit 0 is never handed out: offset 0 means "no block".
+    /// The number of units that are allocated or in free lists. Unit 0 is never allocated: offset 0 means "no block".
     private var used = 1
     private var free = 0
-    /// Head of the free list of each class; a free block's first word is the next one.
+    /// The head of each size class's free list. A free block's first word is the offset of the next free block.
     private let heads: UnsafeMutablePointer<UInt32>
 
     init(capacity: Int = UnitPool.capacityMin) {
@@ -72,7 +72,7 @@ struct UnitPool {
         return UnitPool(capacity: max(Self.capacityMin, units))
     }
 
-    /// `realloc` moves pages instead of bytes once the pool is large, so growing does not pause for long.
+    /// Enlarges the pool. `realloc` moves pages instead of bytes once the pool is large, so growing does not take long.
     mutating func grow(extraUnits: Int) {
         self.capacity = max(self.capacity * 2, self.used + extraUnits)
         precondition(self.capacity <= Int(UInt32.max), "The routing table is full")

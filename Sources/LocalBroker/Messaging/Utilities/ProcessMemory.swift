@@ -17,7 +17,7 @@ package enum ProcessMemory {
     /// The most memory that the process can use: the lowest of its control groups' limits and the machine's memory.
     static func limitBytes() -> Int? {
         let own = Self.read("/proc/self/cgroup").map(Self.limitFiles(cgroups:)) ?? []
-        // In a container the group's path may be the host's. Then the files are at the root.
+        // In a container, the reported path may be the group's path on the host. The limit files are then at the root.
         let files = own + ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
         let limits = files.compactMap { Self.read($0) }.compactMap(Self.limit(in:))
         return (limits + [Self.machineBytes()].compactMap { $0 }).min()

@@ -37,7 +37,8 @@ struct SortedList<Element> {
         )
     }
 
-    /// The first number in the range for which `precedes` is false. It must be true for all before and for none after.
+    /// The first number in the range for which `precedes` is false. `precedes` must be true for all lower numbers and
+    /// false for all higher ones.
     static func partition(_ range: Range<Int>, _ precedes: (Int) -> Bool) -> Int {
         var low = range.lowerBound
         var high = range.upperBound

@@ -5,8 +5,8 @@ import Protocol
 extension Connection {
     /// Appends bytes to the send buffer, which is written at the end of the tick.
     ///
-    /// This does not write, because a failed write closes the connection, which may publish a will in the middle of the
-    /// current publish. A large buffer is written right after that publish.
+    /// This method never writes to the socket, because a failed write closes the connection, which may publish a will
+    /// in the middle of the current publish. A large buffer is written right after the current publish.
     @inline(__always)
     func append(_ body: (inout ByteBuffer) -> Void) {
         self.outbound.append(from: self.shard.buffers, body)
@@ -54,7 +54,7 @@ extension Connection {
     private func reviewLink(for session: Session) -> Bool {
         self.measureLink()
         if self.pacer.room > 0 { return true }
-        // A late reply is better than a dropped message.
+        // Stop pacing if the queue may drop messages, because a delayed reply is better than a dropped message.
         if self.shard.limits.memoryLevel > 0 || session.state.queue.waitingCount >= self.shard.countMax(of: session) {
             return true
         }
@@ -63,7 +63,8 @@ extension Connection {
     }
 
     /// Whether a queued message may be appended although the socket is full. QoS 0 messages are appended regardless, so
-    /// the buffer may never empty. Queued messages may therefore make up as much as half of the undelivered bytes.
+    /// the send buffer may never empty. To keep queued messages from starving, they are allowed up to half of the
+    /// undelivered bytes.
     @inline(never)
     private func acceptsAfterUnpaced() -> Bool {
         guard self.core.phase == .connected, !self.isParked, !self.isBridgeLink,

@@ -4,7 +4,7 @@ import Protocol
 
 /// The client, as hooks and events show it to the embedding application.
 extension Connection {
-    /// Returns the same object until the client re-authenticates.
+    /// Returns the client's `ClientInfo`. Every call returns the same object until the client re-authenticates.
     ///
     /// For a client to which no access rule applies, the object is created on first use. By then most of CONNECT may
     /// have been discarded, unless `AccessControl.keepsClientInfo` is set.
@@ -12,7 +12,7 @@ extension Connection {
         if let info = self.clientAccess?.identity.info { return info }
         let info = self.makeClientInfo(userName: self.clientAccess?.userName, attachment: nil)
         guard let access = self.clientAccess else {
-            // This access restricts nothing, and only holds the object.
+            // This `ClientAccess` restricts nothing, and exists only to hold the `ClientInfo`.
             let unrestricted = ClientAccess(
                 clientID: info.clientID,
                 client: AcceptedClient(userName: nil),
@@ -31,7 +31,8 @@ extension Connection {
         return info
     }
 
-    /// Creates a new object with the previous one's CONNECT data. The previous attachment is kept unless one is given.
+    /// Creates a new `ClientInfo` with the CONNECT data of the previous `ClientInfo`. The previous attachment is kept
+    /// if `attachment` is nil.
     func makeClientInfo(userName: String?, attachment: (any Sendable)?) -> ClientInfo {
         let earlier = self.clientAccess?.identity.info
         return ClientInfo(

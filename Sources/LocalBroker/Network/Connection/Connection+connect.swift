@@ -173,7 +173,7 @@ extension Connection {
         connAck.properties.receiveMaximum = shared.configuration.receiveMaximum
         connAck.properties.maximumPacketSize = UInt32(clamping: shared.configuration.maximumPacketSize)
         connAck.properties.topicAliasMaximum = shared.configuration.topicAliasMaximum
-        // [MQTT-3.2.2-9]
+        // A server that does not support QoS 2 must announce its maximum QoS. [MQTT-3.2.2-9]
         if self.listener.configuration.maximumQoS < .exactlyOnce {
             connAck.properties.maximumQoS = self.listener.configuration.maximumQoS
         }
@@ -217,7 +217,7 @@ struct AcceptedConnect {
     var assignedClientID: String?
     var requestedSessionExpiry: UInt32 = 0
     var grantedSessionExpiry: UInt32 = 0
-    /// [MQTT-3.1.2-29]
+    /// Whether acknowledgements may carry a reason string (Request Problem Information). [MQTT-3.1.2-29]
     var wantsProblemInformation = true
     var wantsResponseInformation = false
     /// The client is an MQTT bridge, so its subscriptions have No Local and Retain As Published.

@@ -79,9 +79,9 @@ extension Connection {
         self.onWritable()
     }
 
-    /// Leaves the last packet for a TLS record of its own, which keeps the client's socket readable until it has
-    /// handled the others. Home Assistant reads one packet per readable event, and overlooks bytes that are already
-    /// decrypted.
+    /// Writes all packets but the last, so that the last gets its own TLS record. That record keeps the client's socket
+    /// readable until the client has handled the other packets. Home Assistant reads one packet per readable event, and
+    /// overlooks bytes that are already decrypted.
     private func writeAllButLastPacket(of buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
         let length = PacketShedding.lastPacketStart(in: buffer, from: self.outbound.recentStart)
         guard length > 0, let packets = buffer.readSlice(length: length) else { return }

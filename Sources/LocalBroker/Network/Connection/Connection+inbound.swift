@@ -334,7 +334,8 @@ extension Connection {
 
     // MARK: Acknowledgements
 
-    /// Acknowledgements of messages that are not in flight are late or repeated, and are not an error.
+    /// Handles PUBACK, PUBREC, PUBREL or PUBCOMP. An acknowledgement of a message that is not in flight is late or
+    /// repeated, and is not an error.
     func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
@@ -369,7 +370,7 @@ extension Connection {
                 self.acknowledge(.pubRel, ack.packetID, .packetIdentifierNotFound)
             }
         case .pubComp:
-            // A bridge's session reuses the identifiers of its other copies.
+            // A bridge's session reuses the packet identifiers of its copies on other nodes, so they are not recorded.
             if !session.isBridge { _ = session.state.ledger?.completed.insert(ack.packetID) }
             if session.state.queue.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)

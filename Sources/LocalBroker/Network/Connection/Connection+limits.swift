@@ -33,7 +33,7 @@ extension Connection {
         return self.shard.isWithinLimits(topic: topic.utf8) ? nil : .topic
     }
 
-    /// Whether the client asks for a session that is on this node. Letting it fetch its queue frees memory.
+    /// Whether the client is resuming a session on this node. Such a client frees memory by draining its queue.
     private func resumesSession(_ connect: Connect) -> Bool {
         !connect.cleanStart && self.shard.shared.directory.location(of: ClientID(text: connect.clientIdentifier)) != nil
     }
@@ -62,8 +62,8 @@ extension Connection {
 
     // MARK: Receiving
 
-    /// Whether a message may be added although the send buffer has reached its limit. It may if the limit is only
-    /// lowered by a memory shortage and the client keeps up, or if older messages can be dropped.
+    /// Whether a message may be added although the send buffer has reached its limit. That is allowed if only a memory
+    /// shortage has lowered the limit and the client keeps up, or if older messages can be dropped.
     func hasRoom(for size: Int) -> Bool {
         let configuration = self.shard.configuration
         if self.isWritable, self.backlog + size <= configuration.maximumQueuedBytes { return true }

@@ -15,11 +15,11 @@ extension Connection {
             let most = self.shard.configuration.maximumKeepAlive,
             connect.keepAlive == 0 || connect.keepAlive > most
         {
-            // MQTT 3 has no return code for this case. mosquitto uses this one.
+            // MQTT 3 has no return code for this case, so use "identifier rejected", as mosquitto does.
             return (.clientIdentifierNotValid, "its keep alive is too long (setting: --max-keep-alive-mqtt3)")
         }
         guard self.checksMessages, let will = connect.will else { return nil }
-        // [MQTT-3.2.2-12], [MQTT-3.2.2-13]
+        // Refuse a will whose QoS or retain flag is not supported. [MQTT-3.2.2-12], [MQTT-3.2.2-13]
         return self.refusal(qos: will.qos, retain: will.retain).map { ($0.reason, "invalid will: \($0.text)") }
     }
 

@@ -82,7 +82,7 @@ extension Connection {
         self.shard.logger.debug("client connected", metadata: self.metadata)
     }
 
-    /// Must be called before the connection loses its session, and with it the client identifier.
+    /// Logs the disconnection. Call it while the connection still has its session, which holds the client identifier.
     func logDisconnected() {
         self.shard.logger.debug("client disconnected: \(self.ending)", metadata: self.metadata)
     }

@@ -75,8 +75,8 @@ extension Connection {
         return self.hasRoom(for: size)
     }
 
-    /// Whether a message can skip waiting in the queue: no other is ahead of it, it need not be stored first, and it
-    /// will be neither changed nor dropped.
+    /// Whether a message can be sent without waiting in the queue: no other message is ahead of it, it need not be
+    /// stored first, and it will be neither changed nor dropped.
     @inline(__always)
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)

@@ -47,8 +47,8 @@ extension Connection {
         self.shard.eventLoop.scheduleTask(in: time) { bound.value.endStall(reason) }
     }
 
-    /// Pauses reading until the client's subscription change is published, so that its next PUBLISH cannot overtake the
-    /// change. Another thread may be applying it.
+    /// Pauses reading until the client's subscription change is visible in the routing table, so that the client's next
+    /// PUBLISH cannot overtake the change. Another thread may be applying the change.
     func stallUntilRoutesArePublished() {
         guard self.beginStall() else { return }
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)

@@ -38,7 +38,7 @@ extension Connection {
     ) -> SubscriptionRequest? {
         guard let view = remaining.next(in: span) else { return nil }
         var request = SubscriptionRequest(view, filter: self.filter(at: view.filter, in: bytes))
-        // [MQTT-3.2.2-10]
+        // Grant no more than the listener's maximum QoS. [MQTT-3.2.2-10]
         if self.checksMessages { request.maximumQoS = min(request.maximumQoS, self.listener.configuration.maximumQoS) }
         request.reasonCode = self.refusal(of: request)
         return request

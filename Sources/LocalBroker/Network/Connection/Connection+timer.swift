@@ -13,7 +13,7 @@ extension Connection {
             self.shard.note(.connectTime, self.metadata)
             self.close()
         case .connecting:
-            // The client waits for the broker here, and each decision has its own time limit.
+            // In this phase the client is waiting for the broker, whose decisions have their own time limits.
             self.check(at: now + .seconds(1))
         case .connected: self.checkConnected(now)
         case .closed: self.close()

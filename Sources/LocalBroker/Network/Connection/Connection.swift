@@ -63,11 +63,11 @@ final class Connection: ChannelInboundHandler {
     var connect = AcceptedConnect()
     /// The authentication of the client's CONNECT, while it is in progress.
     var login: Login?
-    /// Identifiers for which the client was sent PUBREL although no message had them. The PUBCOMP may arrive when a new
-    /// message has the identifier.
+    /// The packet identifiers for which the client was sent PUBREL although no message had them. By the time the
+    /// PUBCOMP arrives, a new message may have the identifier.
     var releasedUnknown = PacketIDSet()
-    /// Jobs that count as in flight without having been sent, and when they are queued again. This needs no
-    /// exclusivity check, because no other code runs while it is being changed.
+    /// The jobs (share group messages) that count as in flight without having been sent, each with the time at which it
+    /// is queued again. The array needs no exclusivity check, because no other code runs while it is being changed.
     @exclusivity(unchecked) var withheldJobs: [WithheldJob] = []
     /// `CompletedJobs` may list jobs as in flight on this connection.
     var hasSentExactlyOnceJob: Bool = false
@@ -83,7 +83,8 @@ final class Connection: ChannelInboundHandler {
     var rate: ClientRate?
     /// Why the connection ends, as far as that is known.
     var ending = ConnectionEnding.lost
-    /// Retained or held messages are being delivered. Each delivery calls `pump`, which must not start another.
+    /// Whether retained or held messages are being delivered. Each delivery calls `pump`, which must not start a nested
+    /// delivery.
     var isReplaying: Bool = false
     var isAtVirtualAddress: Bool = false
     /// Nil unless live messages may have to wait for retained ones.
@@ -117,7 +118,7 @@ final class Connection: ChannelInboundHandler {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        // The clock was read in the last tick, which may be a second ago.
+        // Update the shard's time, which was read in the last tick and may be a second old.
         self.shard.beginTick()
         // The channel has cached the address, while the context would make a system call.
         self.remote = RemoteEndpoint(context.channel.remoteAddress)
@@ -138,7 +139,8 @@ final class Connection: ChannelInboundHandler {
         self.descriptor = -1
         self.shard.beginTick()
         self.takeResidual()
-        // A sensor may publish and leave without waiting for CONNACK. Each step of its login has a time limit.
+        // A sensor may publish and disconnect without waiting for CONNACK, so its login continues. Each step of the
+        // login has a time limit.
         if self.core.phase != .connecting || !self.inbound.hasPublish { self.closeWhenDecided() }
         context.fireChannelInactive()
     }
@@ -155,7 +157,7 @@ final class Connection: ChannelInboundHandler {
         self.onWritable()
     }
 
-    /// Does nothing: the end of the tick writes, and no other handler follows.
+    /// Does nothing, because output is written at the end of the tick and this is the last handler in the pipeline.
     func channelReadComplete(context: ChannelHandlerContext) {}
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -233,7 +235,7 @@ final class Connection: ChannelInboundHandler {
         } catch {
             self.fail(error)
         }
-        // [MQTT-3.1.2-22]
+        // Any complete packet restarts the keep alive interval. [MQTT-3.1.2-22]
         if at > from { self.timer.onPacket(now: self.shard.now) }
         return at
     }

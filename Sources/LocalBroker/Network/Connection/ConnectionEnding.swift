@@ -9,8 +9,8 @@ import Support
 public enum ConnectionEnding: Hashable, Sendable, CustomStringConvertible {
     /// The client or the network closed the connection without a DISCONNECT.
     case lost
-    /// The client sent DISCONNECT. Its will was published unless the reason is `normalDisconnection`, as it always is
-    /// for an MQTT 3 client.
+    /// The client sent DISCONNECT. Its will was published unless the reason is `normalDisconnection`. An MQTT 3
+    /// client's reason is always `normalDisconnection`.
     case goodbye(ReasonCode)
     /// The broker closed the connection, and sent this reason to an MQTT 5 client. It is `keepAliveTimeout` if the keep
     /// alive expired, `sessionTakenOver` if the client has connected again, `notAuthorized` if it has lost the

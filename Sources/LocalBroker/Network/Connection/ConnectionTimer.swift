@@ -36,7 +36,7 @@ struct ConnectionTimer {
     /// - Parameter schedule: sets a timer, and returns when it will fire.
     mutating func check(at due: NIODeadline, now: NIODeadline, schedule: (NIODeadline) -> NIODeadline) {
         self.checkDue = due
-        // If the timer fires earlier, it schedules this check again.
+        // If the pending timer fires before `due`, it schedules this check again, so no new timer is needed.
         guard self.timerDue <= now || self.timerDue > due else { return }
         self.timerDue = schedule(self.reach.next(until: due, now: now))
     }

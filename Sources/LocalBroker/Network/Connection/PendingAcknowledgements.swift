@@ -12,7 +12,8 @@ struct PendingAcknowledgements {
         /// Nil if the acknowledgement does not wait for storage.
         var storage: StoragePromise?
         var peers: PeerPromise?
-        /// The entry also represents this many PUBACKs with the following packet identifiers.
+        /// The number of further PUBACKs that this entry represents. Their packet identifiers directly follow
+        /// `packetID`.
         var following: UInt16 = 0
         /// See `AckRequirements.earlierMessages`.
         var awaitsEarlierMessages: Bool = false
@@ -36,13 +37,14 @@ struct PendingAcknowledgements {
     /// Nil if no acknowledgement is waiting, so that an idle connection allocates nothing here.
     private var entries: CircularBuffer<Entry>?
     private var count: Int = 0
-    /// How many messages the client can have in flight, as far as is known. Paho Java refuses to publish an eleventh.
+    /// How many messages the client can have in flight, as far as is known. The initial value is Paho Java's limit.
     private var window: Int = 10
     private var pace = PublisherPace()
 
     var isEmpty: Bool { self.count == 0 }
 
-    /// The client may soon have to wait for an acknowledgement. The rest of its window covers the time of a write.
+    /// Whether the client has used three fifths of its window, and so may soon have to wait for an acknowledgement. The
+    /// rest of the window lets it continue during a write to storage.
     var isNearWindow: Bool { self.count &* 5 >= self.window &* 3 }
 
     var all: CircularBuffer<Entry> { self.entries ?? [] }

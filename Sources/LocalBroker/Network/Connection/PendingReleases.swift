@@ -3,7 +3,8 @@ import Protocol
 
 /// A connection's PUBREL and PUBCOMP packets that wait for storage, in order. [MQTT-4.6.0-4]
 ///
-/// They do not wait behind `PendingAcknowledgements`, so a client can drain the queue that delays its own messages.
+/// They do not wait behind `PendingAcknowledgements`. A client can therefore drain its own queue even while that queue
+/// is delaying the messages that the client publishes.
 struct PendingReleases {
     struct Entry {
         let kind: AckKind

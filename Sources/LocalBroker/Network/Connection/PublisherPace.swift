@@ -7,7 +7,8 @@ import NIOCore
 /// acknowledgements outstanding. A periodic publisher can look the same, so the report is renewed only while the
 /// publisher is faster than before.
 struct PublisherPace: Sendable {
-    /// Independent arrivals rarely produce this many consecutive waiting cycles.
+    /// The number of consecutive waiting cycles that causes a report. Messages that arrive independently of their
+    /// acknowledgements rarely produce this many.
     private static var streakMin: UInt8 { 8 }
     private static var renewalInterval: TimeAmount { .nanoseconds(WaitingPublishers.leaseTime.nanoseconds / 2) }
     /// A report ends after this time, so that the publisher is measured again. Publishers that did not become faster
@@ -37,7 +38,7 @@ struct PublisherPace: Sendable {
     ///
     /// - Parameters:
     ///   - beginsCycle: no other acknowledgement is outstanding.
-    ///   - isAnyReported: the node is not postponing writes at present.
+    ///   - isAnyReported: some publisher is reported as waiting, so the node is not postponing writes at present.
     /// - Returns: whether to report a waiting publisher.
     mutating func onArrival(beginsCycle: Bool, isAnyReported: Bool, now: NIODeadline) -> Bool {
         defer { self.lastArrival = now }
@@ -72,7 +73,8 @@ struct PublisherPace: Sendable {
         let sample: Int64 = min(now - self.cycleStart, .seconds(1)).nanoseconds / messages
         let average: Int64 = self.streak == 0 ? sample : self.timePerMessage.nanoseconds
         self.timePerMessage = .nanoseconds(average + (sample - average) / 4)
-        // An immediate message after a long wait is strong evidence, and eight such waits would take seconds.
+        // A message right after a long-awaited acknowledgement is strong evidence. It counts as half a streak, because
+        // a full streak of such waits would take seconds.
         let isClear: Bool = idleTime >= .milliseconds(50) && (now - self.lastRelease) * 20 < idleTime
         self.streak = min(self.streak + (isClear ? Self.streakMin / 2 : 1), Self.streakMin)
     }

@@ -13,14 +13,15 @@ import NIOCore
 /// and paced messages wait only if they alone exceed the link's speed. While they do wait, delivered bytes count half.
 /// A backlog thus gets at least half of the link, and replies stay prompt unless QoS 0 needs more than the other half.
 struct SendPacer {
-    /// More than two TCP segments, which a receiver acknowledges without delay.
+    /// The smallest window. It exceeds two TCP segments, so the receiver acknowledges it without delay.
     static var windowMin: Int { 4096 }
-    /// A longer round trip is assumed to come from a full buffer rather than from distance.
+    /// The upper bound for the round trip. A longer time is assumed to come from a full buffer rather than from
+    /// distance.
     private static var roundTripSecondsMax: Float { 2 }
     private static var pauseMicrosecondsMin: UInt32 { 1000 }
     private static var pauseMicrosecondsMax: UInt32 { 500_000 }
 
-    /// How many more paced bytes may be sent. It is negative after a message that exceeded it.
+    /// How many more paced bytes may be sent. It is negative after a message that was larger than the remaining room.
     private(set) var room: Int = Self.windowMin
     private var window: Int = Self.windowMin
     private(set) var lastMeasurement: NIODeadline

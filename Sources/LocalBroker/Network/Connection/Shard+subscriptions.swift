@@ -85,8 +85,8 @@ extension Shard {
         // A shared subscription gets no retained messages. (MQTT 5, section 4.8.2)
         let wantsRetained = !isShared && request.retainHandling.sends(isNew: isNew)
         let isOwed = wantsRetained && change.isOwed && Self.isOwed(to: filter)
-        // Many devices repeat their subscriptions on each connection, which then need not be stored again. The existing
-        // route delivers any message that is retained after this check.
+        // Many devices repeat their subscriptions on each connection, and an unchanged subscription need not be stored
+        // again. Its existing route delivers any message that is retained after this check.
         if previous != held || isOwed && self.mayHaveRetained(matching: filter) {
             self.storeSubscription(filter, held, of: session, retainedFrom: isOwed ? .start : nil)
         } else if isOwed {
@@ -295,8 +295,8 @@ extension Shard {
         return self.awaitStorage(for: connection)
     }
 
-    /// Calls `body` when everything is stored. It retries after a failure, because SUBACK and UNSUBACK cannot report
-    /// one.
+    /// Calls `body` when everything is stored. A failed write is retried, because SUBACK and UNSUBACK cannot report a
+    /// storage failure.
     private func proceed(after promise: StoragePromise?, for connection: Connection?, _ body: @escaping () -> Void) {
         if let connection, !connection.isOpen { return }
         switch promise?.outcome {

@@ -26,7 +26,7 @@ struct SubscriptionRequest: Sendable {
         self.retainAsPublished = subscription.retainAsPublished
         self.retainHandling = subscription.retainHandling
         let isValid = self.filter.withUnsafeBytes { TopicFilter.isValid($0) }
-        // [MQTT-3.8.3-4]
+        // A shared subscription must not have No Local. [MQTT-3.8.3-4]
         if !isValid || self.isShared && self.noLocal { self.reasonCode = .topicFilterInvalid }
     }
 
@@ -78,7 +78,8 @@ final class SubscriptionChange {
     var wantsStatus = false
     /// The retained messages must be sent even after a restart.
     var isOwed = false
-    /// Exceptions to `isOwed`: operations that repeat a subscription which matches no retained message.
+    /// The indices of the operations that are exempt from `isOwed`, because they repeat a subscription that matches no
+    /// retained message.
     var unstoredReplays: Set<Int> = []
     /// `TakenMessages.count` when the change began.
     var takenCount: UInt64 = 0

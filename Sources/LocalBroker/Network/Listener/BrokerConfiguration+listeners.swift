@@ -14,7 +14,8 @@ extension BrokerConfiguration {
         /// Names the listener in logs and metrics, and for `Broker.address(ofListener:)`.
         public var name: String
         /// An IP address, a host name or the name of a network interface. `0.0.0.0` means all IPv4 addresses, and `::`
-        /// all addresses. A host name stands for all its addresses, and an interface for its first of each IP version.
+        /// all addresses. A host name stands for all its addresses, and an interface for its first IPv4 and first IPv6
+        /// address.
         public var host: String
         /// Restricts the listener to one IP version; nil for whichever `host` has.
         public var ipVersion: IPVersion?
@@ -32,7 +33,7 @@ extension BrokerConfiguration {
         public var passwordFile: AccessFile = .inherited
         /// The ACL file for this listener's clients.
         public var aclFile: AccessFile = .inherited
-        /// How connections are encrypted; nil for not at all.
+        /// The TLS settings; nil for unencrypted connections.
         public var tls: TLSOptions?
         /// How MQTT is carried over WebSocket (RFC 6455); nil for MQTT directly on the connection.
         public var webSocket: WebSocketOptions?
@@ -130,7 +131,7 @@ extension BrokerConfiguration.Listener {
 
         package static let recordSizes: ClosedRange<Int> = 512...16_384
 
-        /// Encryption with this certificate and key.
+        /// Creates TLS options with the given certificate and private key.
         public init(
             certificateFile: String,
             privateKeyFile: String,
@@ -160,7 +161,7 @@ extension BrokerConfiguration.Listener {
         /// browser's address.
         public var allowedOrigins: [String]?
 
-        /// WebSocket on this path.
+        /// Creates options for serving MQTT over WebSocket at `path`.
         public init(path: String = "/mqtt", allowedOrigins: [String]? = nil) {
             self.path = path
             self.allowedOrigins = allowedOrigins

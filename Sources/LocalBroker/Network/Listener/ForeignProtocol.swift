@@ -19,7 +19,7 @@ enum ForeignProtocol: Equatable {
         "GET ", "HEAD ", "POST ", "PUT ", "DELETE ", "OPTIONS ", "PATCH ", "TRACE ", "CONNECT ", "PRI * ",
     ]
 
-    /// Checks how a connection begins; nil if that may be CONNECT. [MQTT-3.1.0-1]
+    /// Identifies the protocol from a connection's first bytes; nil if they may be a CONNECT packet. [MQTT-3.1.0-1]
     ///
     /// Normally this costs one look at the first byte. Its low bits are not checked, as MQTT 3.1 may use them.
     init?(beginning buffer: ByteBuffer) {

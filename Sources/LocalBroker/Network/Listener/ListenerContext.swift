@@ -16,7 +16,7 @@ final class ListenerContext: Sendable {
     /// Whether incoming messages need extra checks, because of a mount point, a restriction on QoS or retained
     /// messages, or a bridge.
     let checksMessages: Bool
-    /// Replaces `configuration.connectRate`, because it can change.
+    /// The current limit on the rate of new connections. Unlike `configuration.connectRate`, it can change at run time.
     let connectRate: Mutex<BrokerConfiguration.Rate?>
     /// The largest first packet, in bytes.
     let connectSizeMax: Int

@@ -1,11 +1,11 @@
 import NIOCore
 import Synchronization
 
-/// Decides when the link shard loses its turn to receive a connection.
+/// Decides when the link shard, which runs the cluster links, is skipped in the rotation of new connections.
 ///
 /// In a cluster, the link shard also handles the links' sockets and encryption, sequencing and session migration. It
-/// therefore gets a third as many clients as each other shard. With fewer than `shardsMin` shards, this is disabled,
-/// because it would overload the other shards.
+/// therefore gets a third as many clients as each other shard. With fewer than `shardsMin` shards, it is never skipped,
+/// because that would overload the other shards.
 struct ShardBalance {
     static let shardsMin: Int = 4
     private static let roundsPerTurn: Int = 3

@@ -107,7 +107,7 @@ final class ClientListing {
 extension ClientListing: Sendable {}
 
 extension Shard {
-    /// How many slots are searched at a time, if the time suffices.
+    /// The maximum number of slots that one `LoopSlice` searches.
     static let listingStep = 4096
     /// The cost of building a client's status, expressed as a number of searched slots.
     static let descriptionCost = 8

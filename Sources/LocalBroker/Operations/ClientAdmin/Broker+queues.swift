@@ -23,7 +23,7 @@ extension Broker {
         return Set(clients).sorted()
     }
 
-    /// Takes one step through the queue of a client's session. Deletions have been written when it returns.
+    /// Runs one step of a scan of a client's queue. Any deletions are stored before this method returns.
     package func step(_ scan: QueueScan, client: String) async -> QueueScan.Outcome {
         let clientID = ClientID(text: client)
         guard let location: SessionShardMap.Location = self.shared.directory.location(of: clientID) else {

@@ -15,7 +15,7 @@ extension Broker {
     /// - Parameter text: A human-readable explanation. It is omitted if it exceeds 65,535 bytes, contains U+0000, or
     ///   would exceed the client's maximum packet size.
     /// - Parameter server: Another server to try, with `useAnotherServer` or `serverMoved`. It has the same limits as
-    ///   `text`, which is omitted first.
+    ///   `text`. If the packet cannot hold both, `text` is omitted first.
     /// - Returns: Whether the client has a session on this node, even if it is offline.
     @discardableResult
     public func disconnect(
@@ -44,7 +44,7 @@ extension Broker {
     /// server. The change applies to CONNECT packets that arrive after this method returns.
     public func setAccepting(_ isAccepting: Bool) async {
         self.shared.isAcceptingClients.store(isAccepting, ordering: .relaxed)
-        // Waits for each loop, since one may have just read the old value.
+        // Wait for each event loop, because a loop may have just read the old value.
         for shard in self.shards.indices { _ = await self.query(shard) { _ in true } }
     }
 }

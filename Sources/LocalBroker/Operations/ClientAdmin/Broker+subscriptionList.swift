@@ -57,7 +57,8 @@ extension IdentifierPattern {
         filter.bytes.withUnsafeBytes { self.matches($0) }
     }
 
-    /// Rules out small sessions. Large ones are left to a search off the event loop.
+    /// Returns false if the session certainly does not match. A session with more than 512 bytes to search is not ruled
+    /// out here, but searched off the event loop.
     fileprivate func mayMatch(_ session: Session) -> Bool {
         var budgetBytes: Int = 512 - session.clientID.text.utf8.count
         if budgetBytes < 0 || self.matches(text: session.clientID.text) { return true }

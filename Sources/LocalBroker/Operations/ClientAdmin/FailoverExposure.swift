@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// What the failure of its node would cost a client, and why.
+/// What a client would lose if its node failed, and why.
 package struct FailoverExposure: Codable, Equatable, Sendable {
     package enum Cost: String, Codable, CaseIterable, Sendable {
         case none

@@ -39,7 +39,8 @@ package struct QueueScan: Sendable {
     package var queuedBefore: UInt64?
     /// Selects the messages that have expired by this time of the broker's clock.
     var expiredBy: UInt64?
-    /// Whether the scan makes room for `ExpiredMessages`. Such a scan never deletes messages in flight.
+    /// Whether the scan deletes expired messages to make room in a full queue (see `ExpiredMessages`). Such a scan
+    /// never deletes messages in flight.
     var makesRoom: Bool = false
     package var purges: Bool
     /// How many messages to list.
@@ -84,7 +85,7 @@ package struct QueuedMessage: Sendable {
     package let isInFlight: Bool
     package let qos: QoS
     package let retain: Bool
-    /// Nil for a message in flight to a clean session, which does not keep it.
+    /// Nil for a message in flight to a clean session, because such a session does not keep the message's record.
     package let topic: String?
     package let payloadStart: [UInt8]
     package let payloadSize: Int

@@ -7,7 +7,8 @@ import Protocol
 final class QueueScanStep {
     private static let pageCountMax: Int = 4_000
     private static let pageBytesMax: Int = 2 << 20
-    /// Keeps a response within the limit for peers, even if every byte has to be escaped.
+    /// The maximum size of the listed messages. It keeps a response to a peer within its size limit, even if every byte
+    /// has to be escaped.
     private static let listedBytesMax: Int = 64 << 10
 
     private let scan: QueueScan
@@ -233,7 +234,7 @@ extension SessionQueue {
             }
         }
         for _ in 0..<count { self.markOldestDropped() }
-        // Backwards, because finishing the first entry shifts the others.
+        // Iterate backwards, because finishing the first entry shifts the others.
         for offset in (0..<self.inFlight).reversed() where decide(offset, in: self) {
             self.finish(self.entries.index(self.entries.startIndex, offsetBy: offset))
         }

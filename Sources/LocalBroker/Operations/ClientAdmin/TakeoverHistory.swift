@@ -13,7 +13,7 @@ struct TakeoverHistory: Sendable {
     enum Report: Equatable, Sendable {
         /// Log the event itself.
         case event
-        /// Log that it has occurred this many times since the last summary.
+        /// Log that the event has occurred this many times since the last summary.
         case summary(times: Int)
         case nothing
     }

@@ -5,9 +5,9 @@ package struct TopicReceiver: Sendable {
     package var client: ClientStatus
     /// The client's filters that matched the search.
     package var filters: [String]
-    /// False if its ACL keeps it from receiving the topic's messages.
+    /// False if the client's ACL does not let it receive the topic's messages.
     package var mayRead: Bool
-    /// Whether the topic's messages are queued while it is offline.
+    /// Whether the topic's messages are queued while the client is offline.
     package var isQueued: Bool
     /// For how long the oldest message has been waiting although the client is connected.
     package var delaySeconds: Int

@@ -3,7 +3,7 @@ import NIOCore
 import Support
 import Synchronization
 
-/// Counts and logs discarded messages. A node's broker shares it with the brokers of its promoted replicas.
+/// Counts and logs discarded messages. A node's broker and the brokers of its promoted replicas share one log.
 ///
 /// A client's first discard is logged at once, and later ones in summaries, at growing intervals while discards
 /// continue.
@@ -59,7 +59,8 @@ package final class DiscardLog: Sendable {
 
     func logSummary(_ logger: Logger) {
         let entries: [DiscardTally.Entry] = self.state.withLock { state in
-            // The timer may belong to a promoted replica that is stopping.
+            // Let the next discard set a new timer, because the pending timer may belong to a promoted replica that is
+            // stopping.
             state.summaryAt = .distantPast
             return state.unlogged.takeAll()
         }
@@ -81,7 +82,7 @@ package final class DiscardLog: Sendable {
 extension Broker {
     package var discards: DiscardLog { self.shared.discards.withLock { $0 } }
 
-    /// Adds this broker's future discards to those of another.
+    /// Records this broker's future discards in the `DiscardLog` of `other`.
     func reportDiscards(to other: Broker) {
         let log: DiscardLog = other.discards
         self.shared.discards.withLock { $0 = log }

@@ -1,13 +1,14 @@
 /// Counts discarded messages by client and reason, in bounded memory.
 package struct DiscardTally: Sendable {
     package struct Entry: Equatable, Sendable {
-        /// Empty for the sum of the clients beyond `clientsMax`.
+        /// Empty in the entry that sums up all clients beyond `clientsMax`.
         package var clientID: String
         package var reason: DiscardReason
         package var count: Int
     }
 
-    /// The limit applies to each reason, so that routine discards cannot hide a loss.
+    /// The maximum number of clients that are counted individually. The limit applies to each reason separately, so
+    /// that routine discards cannot hide a loss.
     package static let clientsMax: Int = 20
 
     private(set) var entries: [Entry] = []

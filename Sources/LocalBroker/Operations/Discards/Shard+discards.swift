@@ -16,7 +16,8 @@ extension Shard {
         self.discards.count(count, reason)
     }
 
-    /// Records the queue of a session that is ending, except for the jobs, which go to other members.
+    /// Records the queue of an ending session as discarded, except for its jobs (share group messages), which go to
+    /// other members.
     func noteDiscardedQueue(of session: Session, _ reason: DiscardReason) {
         // Clients without persistent sessions commonly disconnect before they have acknowledged their last message.
         let inFlight: Int = session.state.expirySeconds == 0 ? 0 : session.state.queue.unfinishedCount
@@ -59,7 +60,7 @@ extension Shard {
 
     private var discards: DiscardLog { self.shared.discards.withLock { $0 } }
 
-    /// Reports everything that waits for a timer. Call it when the shard stops.
+    /// Reports the drops and discards that are still waiting for their timers. Call it when the shard stops.
     func flushDiscards() {
         self.reportDrops()
         self.discards.logSummary(self.logger)

@@ -7,15 +7,15 @@ package enum ImportOutcome: Equatable, Sendable {
     case imported
     /// The topic already has a retained message, or the client a session. It was left unchanged.
     case exists
-    /// This many messages were appended to a bridge's queue. An earlier import added the others.
+    /// The given number of messages were appended to a bridge's queue. An earlier import added the rest of the backlog.
     case appended(Int)
     case refused(String)
 }
 
 package struct ImportMode: Sendable {
     package let isDryRun: Bool
-    /// Whether the other broker served the clients most recently, so that its state overrides changes that they made
-    /// here.
+    /// Whether the source broker served the clients most recently, so that its state overrides changes that the clients
+    /// made on this broker.
     let isAuthoritative: Bool
 
     package init(isDryRun: Bool, isAuthoritative: Bool) {
@@ -41,8 +41,8 @@ extension Broker {
         return Set(listeners.map(\.port)).subtracting(checking.map(\.port) + [0]).sorted()
     }
 
-    /// Publishes retained messages for the topics that have none or an older imported one, and waits until they are
-    /// stored.
+    /// Publishes retained messages for the topics that have no retained message or an older imported one, and waits
+    /// until the messages are stored.
     ///
     /// - Throws: if the node cannot take more. Some of the messages may have been imported.
     package func importRetained(

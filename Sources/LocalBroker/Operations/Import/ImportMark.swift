@@ -22,7 +22,8 @@ enum ImportMark {
         return StableHash.combine(StableHash.hash(head), payload) | 1
     }
 
-    /// The setting shares its name with a session's other marks, and is distinguished by its number of fields.
+    /// The setting that stores an import mark. It has the same name as the setting that marks a provisional session,
+    /// and is distinguished by its number of fields.
     static func setting(_ mark: UInt64, session number: UInt64, client: ClientID) -> Stored.Setting {
         Stored.Setting(
             name: ProvisionalSession.settingName(ofSession: number),

@@ -90,7 +90,7 @@ struct SessionImport {
 
     // MARK: Bridges
 
-    /// Appends the messages that follow the last one of an earlier import.
+    /// Appends to a bridge's queue the messages that follow the last message of any earlier import.
     func appendBacklog() -> ImportOutcome {
         let name = String(self.imported.clientID.dropFirst(BridgeSession.prefix.count))
         guard let policy: BridgeSessionPolicy = self.shard.shared.bridges.policy(of: name) else {

@@ -11,7 +11,7 @@ package struct StatusHistory: Sendable {
     /// The values of a point are the rates followed by the gauges. Peers rely on their order and number.
     package static let rateNames: [String] = ["received", "sent", "dropped"]
     package static let gaugeNames: [String] = ["connections", "subscriptions", "queued", "retained"]
-    /// A longer time between two samples means that the node was not running, and becomes a gap.
+    /// If two samples are more than this many seconds apart, the node was not running, and the history has a gap.
     private static let gapSeconds: Double = 30
 
     private var hour: TimeSeries = TimeSeries(.hour)
@@ -42,8 +42,8 @@ package struct StatusHistory: Sendable {
         }
         let seconds: Double = time - previous.time
         let hasRisen: Bool = counters.indices.allSatisfy { counters[$0] >= previous.counters[$0] }
-        // Concurrent samples can arrive out of order. After five seconds, lower counters mean that a peer has
-        // restarted.
+        // Lower counters within five seconds come from concurrent samples that arrived out of order. After five
+        // seconds, they mean that a peer has restarted.
         guard seconds > (hasRisen ? 0 : 5) else { return }
         self.previous = (time, counters, gauges)
         guard hasRisen, seconds <= Self.gapSeconds else { return }

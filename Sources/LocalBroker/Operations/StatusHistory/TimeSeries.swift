@@ -25,7 +25,7 @@ struct TimeSeries: Sendable {
             self.periods[self.periods.count - 1] = last
             return
         }
-        // Periods are not aligned with the points, so both ends of the range need a spare one.
+        // Periods are not aligned with the points, so each end of the range needs an extra period.
         if self.periods.count == self.range.pointCount + 2 { self.periods.removeFirst() }
         self.periods.append(Period(start: start, end: end, integrals: integrals))
     }

@@ -43,7 +43,7 @@ struct ClientEventMessage {
         self.add("reason_code", json: code.map { "\($0.rawValue)" } ?? "null")
     }
 
-    /// Percent-encodes an identifier as one topic level. A truncated level ends in `%~`, which no complete one
+    /// Percent-encodes a client identifier as one topic level. A truncated level ends in `%~`, which no complete level
     /// contains.
     static func level(for clientID: String) -> String {
         var level: String = ""

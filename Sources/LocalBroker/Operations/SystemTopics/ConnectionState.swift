@@ -1,14 +1,14 @@
 import Protocol
 
-/// The topics `$SYS/broker/connection/<client identifier>/state`, where a bridge reports its state, as with mosquitto:
-/// "1" when it has connected and "0" by its will, both retained.
+/// The topics `$SYS/broker/connection/<client identifier>/state`, where a bridge reports its state, as with mosquitto.
+/// The bridge publishes "1" when it has connected, and its will is "0". Both are retained.
 ///
 /// Only the client named in the topic may write to it; reading follows the usual rules. Unlike statistics, these are
 /// ordinary messages: all nodes have them, and they are stored.
 enum ConnectionState {
     private static let prefix = Array("$SYS/broker/connection/".utf8)
     private static let suffix = Array("/state".utf8)
-    /// Matches all of these topics. An identifier may have several levels.
+    /// A filter that matches all connection state topics. It uses `#` because a client identifier may contain slashes.
     private static let filter = Self.prefix + Array("#".utf8)
 
     /// Whether the topic is the connection state topic of any client.

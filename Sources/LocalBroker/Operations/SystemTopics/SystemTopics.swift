@@ -12,8 +12,8 @@ struct SystemTopics {
     /// Filters and topics with this prefix belong to the store of this node's own statistics.
     private static let prefix = Array("$SYS/".utf8)
 
-    /// Whether a filter or topic begins with `$SYS/`. This runs for every subscription, so it tests the first byte
-    /// first.
+    /// Whether a filter or topic begins with `$SYS/`. This runs for every subscription, so it starts with a quick test
+    /// of the first byte.
     static func isPrefix(of filter: [UInt8]) -> Bool {
         filter.first == UInt8(ascii: "$") && filter.starts(with: Self.prefix)
     }

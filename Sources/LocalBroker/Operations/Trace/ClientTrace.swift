@@ -66,7 +66,7 @@ final class ClientTrace: Sendable {
 final class ClientTraces: Sendable {
     static let countMax = 4
 
-    /// Checked without the lock whenever a client connects.
+    /// The number of traces. It is read without the lock whenever a client connects.
     private let count = Atomic(0)
     private let traces = Mutex<[ClientID: ClientTrace]>([:])
 

@@ -4,8 +4,8 @@ package import Support
 import Synchronization
 
 extension AlignedTimer {
-    /// Repeats work that may block, such as reading a file, on the thread pool. A run is skipped while the last one
-    /// continues.
+    /// Repeats work that may block, such as reading a file, on the thread pool. A run is skipped if the previous run
+    /// has not finished.
     package static func blocking(
         on loop: any EventLoop,
         every interval: TimeAmount,

@@ -1,5 +1,6 @@
 extension Broker {
-    /// Takes time proportional to the size of the files, so it must not be called on an event loop.
+    /// Computes the digests of the password and ACL files. That takes time proportional to the size of the files, so do
+    /// not call this method on an event loop.
     package func accessFileReport() -> AccessFileReport {
         let access: AccessControl = self.shared.access
         let files: (passwords: [String: PasswordTable], rules: [String: ACLFile]) = access.files

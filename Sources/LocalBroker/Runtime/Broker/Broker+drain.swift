@@ -3,7 +3,8 @@ import Protocol
 
 /// Redirecting clients to other servers before the broker stops.
 extension Broker {
-    /// Closes the listeners and sends the clients to other servers, one after another. Returns when none is left.
+    /// Closes the listeners and redirects the clients to other servers, one after another. Returns when no client is
+    /// left.
     ///
     /// DISCONNECT with 0x9C and a server reference tells MQTT 5 clients where to go. ([MQTT5] 4.13.2) If the task is
     /// cancelled, all remaining clients are redirected immediately.

@@ -7,7 +7,7 @@ extension Broker {
     /// listeners, and keeps the sessions until other nodes claim them.
     ///
     /// - Parameters:
-    ///   - name: the name by which peers know it.
+    ///   - name: the name by which peers know the promoted replica.
     ///   - storage: the replica of the primary's storage. The new broker modifies it, and closes it when it stops.
     ///   - nowMilliseconds: the current time on the primary's clock for message expiry.
     ///   - willsHeldSeconds: how long wills may be postponed, since the primary may still be serving their clients.
@@ -63,7 +63,7 @@ extension Broker {
         self.shared.routes.removeCallbacks()
         self.shared.observer.withLock { $0 = nil }
         self.shared.sessionClaims.withLock { $0 = nil }
-        // Each failover leaves freed pages in other parts of the heap.
+        // Return free memory to the system, because each failover leaves freed pages in different parts of the heap.
         ProcessMemory.trim()
     }
 
@@ -119,15 +119,15 @@ extension Broker {
 /// The settings that are specific to a promoted replica.
 struct PromotionSettings: Sendable {
     /// The uncertainty of the failed primary's clock, in milliseconds. A client may already have connected to another
-    /// node, and no session here may count as newer than its session there.
+    /// node, and its session in the promoted replica must not count as newer than its session on that node.
     static let clockError: Int64 = 5_000
 
     /// How many of the primary's replicas come before this one.
     var rank: Int
     /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
     var willsHeldSeconds: UInt32
-    /// The data by which each session recognizes its client's retransmitted QoS 2 messages. It migrates with the
-    /// session.
+    /// The data by which each session recognizes its client's retransmitted QoS 2 messages. A session takes its part of
+    /// the data along when it migrates.
     var failedPrimaries: FailedPrimaries
     /// The last batch in the replica.
     var batch: UInt64 = 0

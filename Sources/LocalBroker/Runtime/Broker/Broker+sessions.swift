@@ -14,8 +14,8 @@ extension Broker {
     /// - Parameters:
     ///   - taken: the last batch of the replica that another node has promoted; nil if none has. If that replica was
     ///     complete, the stored sessions are discarded here.
-    ///   - mayBeStale: whether that replica may lack acknowledged writes. It then counts as complete only if it has
-    ///     every batch that is stored here.
+    ///   - mayBeStale: whether the promoted replica may lack acknowledged writes. If so, the replica counts as complete
+    ///     only if it has every batch that is stored here.
     /// - Returns: the number of discarded sessions.
     /// - Throws: `BrokerError` if the sessions cannot be read.
     package func loadSessions(taken: UInt64?, mayBeStale: Bool = false) async throws -> Int {

@@ -136,7 +136,7 @@ public final class Broker: Sendable {
         } catch {
             await access.stop()
             await storage?.abandon()
-            // A failure only leaves idle threads.
+            // If the shutdown fails, the only consequence is that idle threads remain.
             try? await group.shutdownGracefully()
             throw error
         }
@@ -183,8 +183,8 @@ public final class Broker: Sendable {
         let listener = context.configuration
         if let path = listener.socketPath { return [try await ListenerSocket.bind(self.bootstrap(context), to: path)] }
         return try await ListenerAddresses.open(listener, port: listener.port) {
-            // Connections inherit these options. Setting them for each would take a tenth of the time that a new
-            // connection costs.
+            // Accepted connections inherit these options. Setting them on each connection would take a tenth of the
+            // time that accepting a connection costs.
             self.bootstrap(context)
                 .serverChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .serverChannelOption(.tcpOption(DirectSocket.unsentLimit), value: DirectSocket.unsentBytesMax)
@@ -225,8 +225,8 @@ public final class Broker: Sendable {
         }
     }
 
-    /// Checks the files and the data directory of a configuration, as a start would. The directory may be in use by a
-    /// running broker; that is only logged. `ListenerAddresses` checks the addresses.
+    /// Checks the files and the data directory of a configuration, as a start would. If a running broker is using the
+    /// directory, that is logged but is not an error. `ListenerAddresses` checks the addresses.
     ///
     /// - Throws: `BrokerError` for the first thing that cannot be used.
     package static func check(_ configuration: BrokerConfiguration) async throws {

@@ -21,7 +21,8 @@ extension BrokerConfiguration {
     private func admitsLocalUsers(_ listener: Listener) -> Bool {
         // File permissions decide who can use a Unix socket.
         guard listener.socketPath == nil, listener.tls?.clientCertificates != .required else { return false }
-        // A listener that uses the user name as client identifier requires one, and it is then authenticated.
+        // A listener that uses the user name as the client identifier requires a user name, which is then
+        // authenticated.
         if listener.usesUserNameAsClientID, self.access.authenticates { return false }
         if let policy = listener.anonymous { return policy != .nobody }
         let requiresCertificates: Bool = self.listeners.contains { $0.tls?.clientCertificates == .required }

@@ -67,7 +67,8 @@ public struct BrokerConfiguration: Sendable {
     ///
     /// MQTT 3 cannot negotiate the interval, so clients that request a longer one or 0 are refused.
     public var limitsMQTT3KeepAlive = false
-    /// Whether retained messages are allowed. Defaults to `true`. Otherwise, publishing one disconnects the client.
+    /// Whether retained messages are allowed. Defaults to `true`. If they are not allowed, a client that publishes a
+    /// retained message is disconnected.
     public var allowsRetained = true
     /// Whether the broker retains each Sparkplug NBIRTH and DBIRTH under `$sparkplug/certificates`. The default is
     /// `false`.

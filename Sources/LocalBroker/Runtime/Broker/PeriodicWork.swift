@@ -14,12 +14,12 @@ final class PeriodicWork: Sendable {
         self.timers.withLock { $0.append(timer) }
     }
 
-    /// Calls `body` after each interval. The next interval begins when it has returned.
+    /// Calls `body` after each interval. The next interval begins when `body` has returned.
     ///
     /// - Parameter mayHang: whether `body` may take long, as reading a file may. Then `stop` does not wait for it.
     func add(every interval: Duration, mayHang: Bool = false, _ body: @escaping @Sendable () async -> Void) {
         let task = Task {
-            // The work is periodic by definition. The sleep fails only when `stop` cancels the task.
+            // The sleep fails only when `stop` cancels the task.
             while (try? await Task.sleep(for: interval)) != nil { await body() }
         }
         self.tasks.withLock { $0.append((task, mayHang)) }

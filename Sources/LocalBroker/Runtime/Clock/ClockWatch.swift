@@ -5,7 +5,8 @@ import NIOCore
 ///
 /// The type reads no clock itself; the caller passes the times.
 struct ClockWatch: Sendable {
-    /// The smallest step that counts as a change, in milliseconds. Normal time synchronisation makes smaller ones.
+    /// The smallest clock step that counts as a change, in milliseconds. Normal time synchronisation makes smaller
+    /// steps.
     static let stepMin: Int64 = 1_000
     /// How often an idle broker stores the clocks, in milliseconds. A busy broker stores them with its other changes.
     static let storingInterval: UInt64 = 3_600_000

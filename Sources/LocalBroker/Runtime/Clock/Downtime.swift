@@ -12,7 +12,8 @@ struct Downtime: Sendable {
         var sessions: UInt64 = 0
     }
 
-    /// Stored instead of a doubtful date. It is in the future, so no release counts any downtime from it.
+    /// The value that is stored in place of a doubtful date. It lies in the future, so no release of the broker
+    /// computes any downtime from it.
     static let unknownDate = UInt64(Int64.max)
     private static let day: UInt64 = 86_400_000
     /// 2025-01-01. An earlier date comes from a clock that has not been set.
@@ -25,7 +26,7 @@ struct Downtime: Sendable {
 
     /// The date that was stored last; nil if there is nothing to decide.
     private var lastDate: UInt64?
-    /// The downtime implied by the current date, and since when the date has implied it.
+    /// The downtime that the current date implies, and the time since which that estimate has been unchanged.
     private var claim: (milliseconds: UInt64, since: UInt64, isCorrection: Bool) = (0, 0, false)
     private var counted = Increase()
     /// The downtime by which the broker's clock has advanced.

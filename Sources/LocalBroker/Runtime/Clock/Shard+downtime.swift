@@ -82,7 +82,7 @@ extension Shard {
             let end: UInt64 = self.nowMilliseconds + left
             session.endDue = self.due(at: end)
             self.storeSession(session, disconnectedAt: max(1, end - min(end, lifetime)))
-            // Invalidates the timer that is set.
+            // Changing this count invalidates the session's pending timer.
             session.disconnects += 1
             self.onTimer(of: session)
         }
@@ -90,7 +90,8 @@ extension Shard {
         self.purgeExpired(self.sessions.values.filter { $0.state.queue.waitingCount > 0 }.map(\.clientID)[...])
     }
 
-    /// Deletes the loaded messages that have expired, one page at a time. A migration or restart would revive them.
+    /// Deletes the loaded messages that have expired, one page at a time. Otherwise a migration or restart would make
+    /// them valid again.
     private func purgeExpired(_ clients: ArraySlice<ClientID>, from position: QueueScan.Position? = nil) {
         let clients: ArraySlice<ClientID> = clients.drop { self.sessions[$0]?.state.storedNumber ?? 0 == 0 }
         guard let client: ClientID = clients.first, let session: Session = self.sessions[client] else { return }

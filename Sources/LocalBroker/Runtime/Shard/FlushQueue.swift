@@ -2,8 +2,8 @@ import NIOCore
 
 /// The connections and peer outlets that a tick has written to, in the order in which they are flushed.
 ///
-/// Owned by the shard's event loop. A flush can close its connection and publish a will, which adds further
-/// connections, so no list is being changed while a flush runs. The lists therefore need no exclusivity checks.
+/// Owned by the shard's event loop. A flush can close its connection and publish a will, which adds further connections
+/// to the lists. A flush therefore never runs during a change to a list, and the lists need no exclusivity checks.
 final class FlushQueue {
     /// How many connections the end of a tick flushes at once.
     private static let flushesMax: Int = 128

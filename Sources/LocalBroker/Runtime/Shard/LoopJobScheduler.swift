@@ -21,7 +21,7 @@ package final class LoopJobScheduler: Sendable {
         self.loop = loop
     }
 
-    /// Runs a step in the next turn, unless one of the same job is waiting already. Safe on any thread.
+    /// Runs a step in the next turn, unless the job already has a step waiting. Safe on any thread.
     package func schedule(for job: AnyObject, _ step: @escaping @Sendable () -> Void) {
         let job = ObjectIdentifier(job)
         let wasArmed = self.state.withLock { state in
@@ -33,7 +33,8 @@ package final class LoopJobScheduler: Sendable {
 
     private func arm() {
         self.loop.scheduleTask(in: Self.pause) { self.runTurn() }.futureResult.whenFailure { _ in
-            // The loop is shutting down. Steps hold their jobs, which may hold this object.
+            // The loop is shutting down. Release the steps, because they retain their jobs, which may retain this
+            // scheduler.
             self.state.withLock { $0.waiting = [] }
         }
     }

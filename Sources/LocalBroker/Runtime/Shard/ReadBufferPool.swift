@@ -7,8 +7,8 @@ import NIOCore
 /// time, so one buffer is enough: it is lent to the read and returned by the handler.
 struct ReadBufferPool {
     static let plainCapacity = 64 * 1024
-    /// A TLS handler keeps its own buffer for the decrypted bytes of a read. A read of this size does not make that
-    /// buffer grow.
+    /// The size of a read on a TLS connection. A TLS handler keeps its own buffer for the decrypted bytes, and a read
+    /// of this size does not make that buffer grow.
     static let encryptedCapacity = 32 * 1024
 
     let capacity: Int
@@ -38,7 +38,7 @@ struct ReadBufferPool {
 ///
 /// NIO keeps a channel's first buffer and reads into it again, unless there is another reference to it. The first
 /// buffer is therefore small, and the connection holds it permanently. Every later read must then allocate, and gets
-/// the shard's buffer. NIO makes that check only if `nextBufferSize` returns a size.
+/// the shard's buffer. NIO checks for other references only if `nextBufferSize` returns a size.
 struct SharedReadBufferAllocator: RecvByteBufferAllocator {
     /// Enough for most CONNECT packets. The remainder of a larger one arrives with the next read.
     static let firstCapacity = 128

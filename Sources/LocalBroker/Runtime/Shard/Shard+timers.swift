@@ -50,8 +50,8 @@ extension Shard {
         self.awaitSecond()
     }
 
-    /// Schedules the next `onSecond` for a whole second. Idle clients are checked then too, so an idle loop wakes up
-    /// only once.
+    /// Schedules the next `onSecond` for a whole second. Idle clients are checked at whole seconds too, so an idle loop
+    /// wakes up only once per second.
     func awaitSecond() {
         let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
         self.eventLoop.scheduleTask(deadline: self.eventLoop.now.nextSecond) { bound.value.onSecond() }

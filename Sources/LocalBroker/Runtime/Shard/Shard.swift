@@ -63,7 +63,7 @@ final class Shard {
     /// `BrokerShared.configuration` with the changes of `Broker.applyLimits`.
     @exclusivity(unchecked) var configuration: BrokerConfiguration
     @exclusivity(unchecked) var limits: ShardLimits
-    /// Connections that hold too much memory during a shortage, and have yet to be shed.
+    /// The connections that hold too much memory during a shortage, and whose buffered messages have yet to be dropped.
     var connectionsToShed: [Connection] = []
     var timers = TimerWheel<Timer>()
     /// The broker is stopping, so sessions no longer end with their connections.
@@ -103,7 +103,8 @@ final class Shard {
         case idle
         /// `endTick` is scheduled or running.
         case scheduled
-        /// More output was collected after `endTick` was scheduled. If it is already running, another tick must follow.
+        /// More output was collected after `endTick` was scheduled. If `endTick` is already running, another tick must
+        /// follow.
         case extended
     }
 
@@ -236,7 +237,7 @@ final class Shard {
         }
     }
 
-    /// Delivers some messages of the fan-out queue. Their receivers are written to last.
+    /// Delivers some messages of the fan-out queue. Their receivers' connections are flushed after all others.
     private func continueFanOut() {
         guard !self.delivery.fanOuts.isEmpty else { return }
         self.flushes.writeLater { self.delivery.deliverFanOuts(until: self.turnEnd()) }

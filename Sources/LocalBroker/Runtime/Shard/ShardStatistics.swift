@@ -38,7 +38,7 @@ package struct ShardStatistics: Sendable, Equatable {
     package var webSocketFailures: UInt64 = 0
     /// Connections that did not begin with a required PROXY protocol header.
     package var proxyHeaderFailures: UInt64 = 0
-    /// Connections closed at once because too many were over a limit already.
+    /// Connections closed as soon as they were accepted, because a connection limit was far exceeded.
     package var closedAtAccept: UInt64 = 0
     /// Clients refused because the node's connection limit was reached.
     package var refusedConnections: UInt64 = 0

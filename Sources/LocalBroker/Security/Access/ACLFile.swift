@@ -28,7 +28,7 @@ import Support
 /// Order does not matter. **An operation is allowed if at least one rule allows it and no `deny` rule matches.**
 ///
 /// A client receives only messages that it may read. A subscription is refused if it covers no readable topic. A shared
-/// subscription is also refused if the filter after its group name covers an unreadable one.
+/// subscription is also refused if the filter after its group name covers any unreadable topic.
 public struct ACLFile: Sendable {
     private enum Permission: UInt8, Sendable {
         case read

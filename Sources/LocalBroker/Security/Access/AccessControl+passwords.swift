@@ -16,7 +16,7 @@ extension AccessControl {
         }
     }
 
-    /// Accepts a password that has been verified before; nil for any other.
+    /// Accepts a password that has been verified before. Returns nil for any other password.
     func cachedResult(user: String, password: [UInt8], _ passwords: AccessFile) -> LoginResult? {
         guard let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords),
             self.verifiedPasswords.contains(password, for: hashes)
@@ -86,8 +86,8 @@ extension AccessControl {
 
     // MARK: SCRAM
 
-    /// The reason code for a failed SCRAM exchange. With a directory, disabled and deleted users get 0x86, so other
-    /// failures must get it too, to be indistinguishable.
+    /// The reason code for a failed SCRAM exchange. With a directory, disabled and deleted users get 0x86. All other
+    /// failures then get 0x86 too, so that a client cannot tell the cases apart.
     var scramFailure: ReasonCode { self.configuration.usesDirectory ? .badUserNameOrPassword : .notAuthorized }
 
     /// A user's verifier, or a decoy that no password matches.
@@ -103,7 +103,7 @@ extension AccessControl {
         return self.directory.scramDecoy(for: user)
     }
 
-    /// The client proved its password by SCRAM with this verifier.
+    /// The result for a client that has proved its password by SCRAM with this verifier.
     func loginResult(provedBy verifier: SCRAMVerifier, user: String, passwords: AccessFile) -> LoginResult {
         let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords) ?? []
         guard hashes.count == 1, hashes[0].scram == verifier else {

@@ -89,7 +89,7 @@ final class AccessControl: Sendable {
         do throws(AccessFileError) {
             return try body(path)
         } catch {
-            // The reason may already name the file, or one of several.
+            // The reason may already name the file, or one of the files if `path` lists several.
             let isNamed = path.split(separator: ", ").contains { error.reason.contains("'\($0)'") }
             throw .cannotUse(what: isNamed ? name : "\(name) \(path)", reason: error.description)
         }

@@ -126,8 +126,8 @@ public protocol Authenticator: Sendable {
 
     /// Returns an explanation for a refused MQTT 5 client, or `nil` to send only the reason code.
     ///
-    /// The broker calls this method after this authenticator refuses a client, or passes one whose token or password is
-    /// then invalid or missing. Both calls share one timeout.
+    /// The broker calls this method after this authenticator refuses a client, or returns `pass` for a client whose
+    /// token or password is then invalid or missing. This call and `authenticate(_:)` share one timeout.
     func explanation(of reason: ReasonCode, for request: AuthenticationRequest) async -> RefusalExplanation?
 }
 

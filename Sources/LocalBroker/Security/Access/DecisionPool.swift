@@ -43,7 +43,7 @@ final class DecisionPool: Sendable {
     private let pendingMax: Int
     private let timeout: TimeAmount
     let timer: DecisionTimer
-    /// Whether outcomes may be posted. It is locked during each post, so that the loop cannot be shut down meanwhile.
+    /// Whether outcomes may be posted. The lock is held during each post, so that the loop cannot shut down meanwhile.
     private let isOpen = Mutex(true)
     private let hasClosed = Atomic(false)
     /// Hooks have their own concurrency limit. A hook call that exceeds it waits instead of being refused.
@@ -129,7 +129,7 @@ final class DecisionPool: Sendable {
             return (task, givenUp)
         }
         if let givenUp {
-            // The first outcome to be posted wins, and that must not be whatever the cancelled work returns.
+            // Post `busy` before cancelling, because the first outcome wins and the cancelled work must not supply it.
             givenUp.onGivenUp()
             givenUp.task.cancel()
         }

@@ -10,7 +10,8 @@ struct DeletionTracker: Sendable {
     /// When this process learned of each deletion that ended sessions.
     private(set) var learnedAt: [UserName: NIODeadline] = [:]
 
-    /// All sessions of the user on this node were created after the deletion with this stamp.
+    /// The stamp of the user's latest deletion that has been applied; nil until the node has users. All the user's
+    /// sessions on this node were created after that deletion.
     func appliedStamp(of user: UserName) -> Int64? { self.applied.map { $0[user] ?? 0 } }
 
     /// Records that the sessions of all users that `onChanged` has returned are being ended.

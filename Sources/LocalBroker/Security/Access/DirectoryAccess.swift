@@ -25,8 +25,9 @@ final class DirectoryAccess: Sendable {
     let hasUsers: Bool
     private let key: [UInt8]
     private let tracker: Mutex<DeletionTracker> = Mutex(DeletionTracker())
-    /// The lowest version identifier of any user. It is secret, the same on all nodes and after a restart, and rarely
-    /// changes. Decoy salts without these properties would reveal which users do not exist.
+    /// The key from which decoy SCRAM salts are derived: the lowest version identifier of any user. It is secret, is
+    /// equal on all nodes, survives a restart, and rarely changes. Decoy salts without these properties would reveal
+    /// which users do not exist.
     private let decoyKey: Mutex<UInt128?> = Mutex(nil)
     private let areUsersAnnounced = Atomic<Bool>(false)
 

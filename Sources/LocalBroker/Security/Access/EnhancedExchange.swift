@@ -104,7 +104,7 @@ final class EnhancedExchange {
         _ access: AccessControl,
         _ passwords: AccessFile
     ) -> Outcome {
-        // A client may leave its first message to the AUTH that follows.
+        // A client may omit its first SCRAM message here, and send it in the next AUTH packet.
         if self.isFirst, (data ?? []).isEmpty { return .challenge(nil) }
         let step = server.onMessage(data ?? []) { user in
             let verifier = access.scramVerifier(for: user, passwords: passwords)

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Decides when a remote key set is fetched. One fetch runs at a time, and clients cannot cause more than one every
-/// ten seconds.
+/// Decides when a remote key set is fetched. One fetch runs at a time, and clients cannot cause more than one fetch
+/// every ten seconds.
 struct KeyFetchSchedule: Sendable {
     /// What a login does if its token names an unknown key.
     enum LoginAction: Equatable, Sendable {
@@ -27,8 +27,8 @@ struct KeyFetchSchedule: Sendable {
         self.waitersMax = waitersMax
     }
 
-    /// Returns whether to start a periodic fetch. It does not count against the limit for logins, so a key that is
-    /// published just afterwards can still be found.
+    /// Returns whether to start a periodic fetch. Such a fetch does not count against the limit for logins, so a login
+    /// can still fetch a key that is published just afterwards.
     mutating func onTimer() -> Bool {
         defer { self.isFetching = true }
         return !self.isFetching

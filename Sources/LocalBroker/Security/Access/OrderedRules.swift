@@ -59,7 +59,8 @@ extension OrderedRule {
         self.appliesToSubscribe && self.qos.contains(qos) && self.covers(filter)
     }
 
-    /// Denying some QoS levels, or one literal filter with wildcards, leaves other ways to subscribe to its topics.
+    /// Whether this rule denies reading some topics of `other`. A rule that denies only some QoS levels, or only one
+    /// literal filter with wildcards, does not: the client can subscribe to the topics in other ways.
     fileprivate func hides(partOf other: UnsafeRawBufferPointer) -> Bool {
         guard !self.allows, self.appliesToSubscribe, self.qos.count == 3, self.overlaps(other) else { return false }
         return !self.isLiteral || !self.filter.contains { $0 == UInt8(ascii: "+") || $0 == UInt8(ascii: "#") }

@@ -11,7 +11,8 @@ enum ReadableTopics {
 
 /// Authorizes messages for one client by their topics.
 final class ReadFilter: Sendable {
-    /// At least one rule set must allow the topic. An offline client whose listener is not known has one for each ACL.
+    /// The rule sets, of which at least one must allow the topic. An offline client whose listener is not known has a
+    /// rule set for each ACL.
     private let rules: [TopicRules]
     /// Subscriptions that the application has made for the client, although the rules allow none of their topics.
     private let exempt: TopicRules.Filters

@@ -32,7 +32,8 @@ final class RemoteKeys: Sendable {
         if case .directory(let path) = broker.storage {
             stored = StoredKeySet(directory: path, sourceIdentity: source.identity)
         }
-        // Anybody can send tokens with unknown keys. If the source hangs, they may occupy only half of the login slots.
+        // Anybody can send tokens with unknown keys. If the key source hangs, such logins may occupy only half of the
+        // login slots.
         let waitersMax: Int = max(1, broker.access.maximumPendingDecisions / 2)
         let refresh: TimeAmount = .seconds(Int64(max(1, refreshSeconds)))
         var state: State = State(schedule: KeyFetchSchedule(refresh: refresh, waitersMax: waitersMax))
@@ -57,7 +58,8 @@ final class RemoteKeys: Sendable {
             while !Task.isCancelled {
                 let succeeded: Bool = await self.refresh()
                 let delay: TimeAmount = self.state.withLock { $0.schedule.delay(afterSuccess: succeeded) }
-                // The issuer does not announce new keys. Only cancellation throws, and that ends the loop.
+                // Poll, because the issuer does not announce new keys. The sleep throws only on cancellation, which
+                // ends the loop.
                 try? await Task.sleep(nanoseconds: UInt64(delay.nanoseconds))
             }
         }

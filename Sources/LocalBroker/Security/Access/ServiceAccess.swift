@@ -2,7 +2,8 @@ import NIOCore
 
 /// One client's `TopicService` and its cached decisions about messages. Owned by the connection's event loop.
 final class ServiceAccess {
-    /// Gateways publish to hundreds of topics, and every miss costs a network round trip.
+    /// The maximum number of cached decisions. It is large because gateways publish to hundreds of topics, and every
+    /// cache miss costs a network round trip.
     static let responsesMax: Int = 1024
 
     struct Response {
@@ -26,7 +27,8 @@ final class ServiceAccess {
         guard self.topics.cacheSeconds > 0 else { return }
         for (check, isAllowed) in responses
         where check.kind != TopicCheck.subscribe && check.topic.count <= TopicCheck.rememberedBytesMax {
-            // Evicting the oldest entry would miss every time for a client that cycles through more topics than fit.
+            // Evict a random entry. If the oldest were evicted, a client that cycles through more topics than fit would
+            // miss the cache every time.
             if self.responses.count >= Self.responsesMax, self.responses[check] == nil,
                 let evicted: TopicCheck = self.responses.keys.randomElement()
             {

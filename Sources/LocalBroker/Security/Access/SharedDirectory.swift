@@ -12,7 +12,8 @@ package final class SharedDirectory: Sendable {
     /// False as long as the directory has never been updated. Takes no lock.
     var mayHaveRecords: Bool { self.wasUpdated.load(ordering: .acquiring) }
 
-    /// For long work, return a copy of the directory, which is cheap.
+    /// Calls `body` with the directory while holding the lock. For long work, have `body` return a copy of the
+    /// directory, which is cheap.
     package func read<Value: Sendable, Failure: Error>(
         _ body: (Directory) throws(Failure) -> Value
     ) throws(Failure) -> Value {

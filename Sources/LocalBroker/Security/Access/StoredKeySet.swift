@@ -33,7 +33,8 @@ struct StoredKeySet: Sendable {
         do throws(TextFile.Failure) {
             try AtomicFile.replace(self.path, with: self.header + FileText.decode(document))
         } catch {
-            // An outdated set would restore removed keys after a restart. Deleting works on a full disk.
+            // Delete the old file, because an outdated set would restore removed keys after a restart. Deleting works
+            // even on a full disk.
             try? FileManager.default.removeItem(atPath: self.path)
             throw error
         }

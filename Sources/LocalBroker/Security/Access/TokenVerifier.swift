@@ -22,7 +22,8 @@ final class TokenVerifier: Sendable {
         keys?.logWarnings(broker.logger)
         var remote: RemoteKeys?
         if let source: any JWTKeySource = jwt.keySource {
-            // An identity provider signs the tokens of all its applications with the same keys.
+            // The audience must be checked, because an identity provider signs the tokens of all its applications with
+            // the same keys.
             guard jwt.audience != nil else { throw .cannotUse(what: "JWT key URL", reason: "an audience is required") }
             remote = RemoteKeys(source, refreshSeconds: jwt.keyRefreshSeconds, broker: broker)
         }

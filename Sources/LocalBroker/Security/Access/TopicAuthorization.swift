@@ -2,7 +2,8 @@ import NIOCore
 
 /// Asks the application's authorizer and then the topic service about one client's topics. Both must allow a topic.
 struct TopicAuthorization: Sendable {
-    /// All filters of a packet or session share one timeout, so the service is asked about several at a time.
+    /// How many requests to the service run at a time. They run concurrently because all filters of a packet or session
+    /// share one timeout.
     private static let concurrency: Int = 16
 
     var authorizer: (any Authorizer)?

@@ -8,7 +8,8 @@ struct TopicCheck: Hashable, Sendable {
 
     var kind: UInt8
     var topic: [UInt8]
-    /// Sent to a `TopicService`. It is not part of the key, because a packet gets one decision for each filter.
+    /// The requested QoS, which is sent to a `TopicService`. It is not part of the key, because a packet gets one
+    /// decision for each filter.
     var subscriptionQoS: UInt8 = 0
 
     static func == (left: TopicCheck, right: TopicCheck) -> Bool {

@@ -1,7 +1,7 @@
 import Protocol
 
-/// What one client may publish and subscribe to: the rules that concern it, compiled with its names when it connects.
-/// `ACLFile` says which rule wins.
+/// The topics that one client may publish and subscribe to. The rules are compiled with the client's identifier and
+/// user name when it connects. `ACLFile` explains which rule wins.
 struct TopicRules: Sendable, Equatable {
     /// Filters in one array, so that a search needs no reference counting.
     struct Filters: Sendable, Equatable {
@@ -41,7 +41,8 @@ struct TopicRules: Sendable, Equatable {
     var ordered: OrderedRules?
     /// Whether everything that no rule mentions is left to the topic service.
     var allowsOthers: Bool = false
-    /// Whether a Sparkplug certificate is readable like its original topic, unless it is denied itself.
+    /// Whether a client that may read a topic may also read its Sparkplug certificate, unless a rule denies the
+    /// certificate's own topic.
     var isSparkplugAware: Bool = false
 
     /// Whether a message may be published to a topic.
@@ -69,8 +70,8 @@ struct TopicRules: Sendable, Equatable {
         case nothing
     }
 
-    /// A shared subscription must be fully covered, because its group would lose the messages that a member may not
-    /// read.
+    /// How much of a subscription the client may read. A shared subscription is refused unless it is fully covered,
+    /// because its group would lose the messages that a member may not read.
     func coverage(of filter: [UInt8], qos: UInt8 = 0) -> Coverage {
         let part = Self.matchingPart(of: filter)
         return part.withUnsafeBytes { requested in

@@ -31,7 +31,7 @@ final class VerifiedPasswords: Sendable {
         let digest: UInt128 = Self.digest(password, hashes.isEmpty ? [.nobody] : hashes)
         guard !hashes.isEmpty else { return false }
         return self.state.withLock { (state: inout State) -> Bool in
-            // The peer loses its entry if it restarts, so this node announces it from now on.
+            // The peer loses the digest if it restarts, so this node announces the digest from now on.
             if state.fromPeers.remove(digest) != nil { self.insertLocal(digest, into: &state) }
             return state.local.contains(digest)
         }

@@ -57,7 +57,8 @@ final class ClientAccess {
     @exclusivity(unchecked) private var heldResponses: [TopicCheck: Bool] = [:]
     /// The authorizer or a hook is being asked, and the client's packets wait.
     var isAuthorizing = false
-    /// The authorizer timed out or was overloaded, so a denial in `heldResponses` is not its decision.
+    /// Whether the authorizer timed out or was overloaded. A denial in `heldResponses` is then only the default, not
+    /// the authorizer's decision.
     var isUndecided: Bool = false
     var suspension = Suspension()
     /// How long the last packets of a closed connection may wait for their decisions.
@@ -159,7 +160,8 @@ final class ClientAccess {
         return .unknown
     }
 
-    /// The service is not asked again about what the rules in its login response allow.
+    /// Whether the authorizer or the service must be asked. The service is not asked about an operation that the rules
+    /// in its login response already allow.
     private func needsAuthorizer(unless isAllowed: (OrderedRules) -> Bool?) -> Bool {
         self.checksTopics && (self.authorizer != nil || self.rules?.ordered.flatMap(isAllowed) != true)
     }

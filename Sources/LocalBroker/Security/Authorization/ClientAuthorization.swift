@@ -16,7 +16,7 @@ struct ClientAuthorization {
         self.dependsOnTopicOnly = self.access?.hasRules != true && !isHookBusy
     }
 
-    /// The rules have changed, or a hook has started.
+    /// Forces a full check of the next message, because the rules have changed or a hook has started.
     mutating func checkNextMessage() { self.dependsOnTopicOnly = false }
 
     mutating func onQueueDrained() { self.queueFilter = nil }
@@ -57,10 +57,10 @@ struct ClientAuthorization {
         let hasUnapproved: Bool = access.suspension.hasUnapproved
         let filter: ReadFilter = access.suspension.filter(access.rules, of: session, needsApproval: hasUnapproved)
         let isNeeded: Bool = hasUnapproved || access.rules?.coversAllSubscriptions(of: session) == false
-        // Filtering never ends: messages for a subscription that has ended may still be in transit.
+        // Once a session is filtered, it stays filtered, because messages for an ended subscription may be in transit.
         session.readable = isNeeded || session.readable.filter != nil ? .filtered(filter) : .all
-        // No approval was requested while the client was offline, and it may have unsubscribed since to avoid the
-        // check.
+        // Messages that were queued while the client was offline were never approved. They need approval now, because
+        // the client may have unsubscribed since to avoid the check.
         let needsApproval: Bool = hasUnapproved || access.service != nil
         self.queueFilter =
             session.state.queue.hasUnsent

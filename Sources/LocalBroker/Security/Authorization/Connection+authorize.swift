@@ -118,13 +118,14 @@ extension Connection {
         }
     }
 
-    /// Leaves the waiting packet unacknowledged. After a negative acknowledgement the client would not send it again.
+    /// Disconnects the client without acknowledging the waiting packet. After a negative acknowledgement, the client
+    /// would not retransmit the packet.
     private func onServiceUnavailable() {
         guard self.isOpen else { return }
         guard !self.isEnding else { return self.onClosed() }
         self.log(.warning, "disconnecting client: the authentication service is unavailable")
         self.disconnect(.serverBusy)
-        // Closing a socket with unread input would reset it.
+        // Resume reading, because closing a socket with unread input would reset the connection.
         self.setReading(true)
     }
 
@@ -132,7 +133,7 @@ extension Connection {
         guard self.isOpen, self.clientAccess === access else { return }
         self.inbound.isStalled = false
         if self.shard.now < access.endDeadline { self.resume() }
-        // A connection that the client has closed was kept only for these packets.
+        // If the client has closed the connection, it was kept open only to handle the waiting packets.
         if self.isEnding, !access.isAuthorizing { self.onClosed() }
     }
 
@@ -215,7 +216,8 @@ extension Connection {
 }
 
 extension Shard {
-    /// How many clients and filters are checked at a time: each filter is compared with all rules.
+    /// How many clients and filters are checked in one batch. A check is slow, as each filter is compared with all
+    /// rules.
     private static let reauthorizedPerTick = 500
 
     /// Checks all clients again, in batches, after the access files have been reloaded.

@@ -1,6 +1,6 @@
 /// Withholds the messages that a client may not read.
 extension Connection {
-    /// New subscriptions have been approved.
+    /// Updates the read filters, if necessary, after new subscriptions have been approved.
     func onSubscribed(_ change: SubscriptionChange, byApplication: Bool = false) {
         guard self.authorization.onSubscribed(change.operations, of: self.session, byApplication: byApplication) else {
             return
@@ -60,8 +60,8 @@ extension Shard {
         // Permissions that come with credentials are known only when the client reconnects.
         guard session.feed == nil, !session.clientID.isReserved, !access.mayGrant else { return nil }
         if access.directory.awaitsPermissions(of: session.state.userName?.text) { return nil }
-        // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and
-        // the queue is filtered when the client reconnects.
+        // The listener of a restored or migrated session is not known. The session queues the messages that any
+        // listener's ACL allows, and the queue is filtered when the client reconnects.
         let acls: [AccessFile] = session.listener.map { [$0.configuration.aclFile] } ?? access.listeners.possibleACLs
         var candidates: [TopicRules] = []
         for acl in acls {

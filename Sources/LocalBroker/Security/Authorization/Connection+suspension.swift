@@ -17,7 +17,7 @@ extension Connection {
     }
 
     private func onChanged(_ will: StoredWill, isDenied: Bool, _ session: Session) {
-        // A restart or failover publishes whatever is stored.
+        // A restart or failover publishes any stored will, so a denied will must be removed from storage.
         if isDenied { self.shard.forgetWill(of: session) } else { self.shard.storeWill(will, of: session) }
         let event: String = isDenied ? "suspended: client is not" : "resumed: client is again"
         self.shard.logger.notice("will \(event) authorized to publish to its topic", metadata: self.metadata)
@@ -93,8 +93,8 @@ extension Connection {
 }
 
 extension Shard {
-    /// Removes a session from the share groups of these filters, because messages assigned to it there would be lost.
-    /// The session rejoins all its other suspended groups.
+    /// Removes a session from the share groups of `filters`, because the messages that these groups assign to it would
+    /// be lost. The session rejoins any other group from which it was suspended.
     func suspendShares(_ filters: Set<FilterKey>, of session: Session) {
         guard !filters.isEmpty || !session.state.suspendedShares.isEmpty else { return }
         var operations: [RouteOperation] = filters.map { .unsubscribe(filter: $0.bytes, session.subscriberID) }

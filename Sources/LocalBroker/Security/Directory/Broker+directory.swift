@@ -15,8 +15,8 @@ extension Broker {
         for mailbox in self.shared.mailboxes { mailbox.post(.command { sweep.start(on: $0) }) }
     }
 
-    /// The users of an import that would lose all topics: they get no role, and log in today with the same password on
-    /// a listener without an ACL.
+    /// The users that would lose access to all topics through an import. They get no role, and currently log in with
+    /// the imported password on a listener without an ACL.
     package func unrestrictedUsers(in batch: DirectoryImport) -> Set<UserName> {
         let access: AccessControl = self.shared.access
         let files: [AccessFile] = self.shared.configuration.listeners

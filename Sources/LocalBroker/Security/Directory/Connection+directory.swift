@@ -1,7 +1,8 @@
 import Protocol
 
 extension Connection {
-    /// Refuses a connecting client, or disconnects a connected one with 0x87 unless it should retry.
+    /// Refuses a connecting client, or disconnects a connected client. DISCONNECT carries 0x87 (Not authorized), or
+    /// 0x89 (Server busy) if the client should retry.
     func revoke(_ revocation: Revocation) {
         guard self.core.phase == .connected else {
             return self.refuse(revocation.reason, "client refused: \(revocation.explanation)", revocation.level)

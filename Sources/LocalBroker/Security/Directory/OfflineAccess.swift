@@ -47,7 +47,8 @@ struct OfflineAccess: Sendable {
                 acl: acl
             )
             guard let rules else { return true }
-            // Grants are not stored, but none overrides a denial. The pointer does not escape.
+            // A grant may have allowed the topic. Grants are not stored, but they never override a denial, so only
+            // denials are checked then. The pointer does not escape.
             return topic.withUnsafeBytes {
                 self.access.mayGrant ? !rules.denied.match($0) : rules.allowsPublish(to: $0)
             }

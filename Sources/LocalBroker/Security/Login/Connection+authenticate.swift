@@ -205,7 +205,7 @@ extension Connection {
         case .challenge(let data): self.sendAuth(.continueAuthentication, method, data)
         case .decided(.refused(let reason, let explanation), _),
             .decided(.explained(let reason, let explanation, _), _):
-            // [MQTT-4.12.1-2]
+            // A failed re-authentication must end the connection. [MQTT-4.12.1-2]
             let isAllowed = reason.isAllowed(in: .disconnect, from: .server)
             self.endForAccess(isAllowed ? reason : .notAuthorized, explanation)
         case .decided(.accepted(let client, let identity), let data):

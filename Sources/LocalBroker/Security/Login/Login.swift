@@ -161,7 +161,7 @@ final class Login {
     private func beginExchange(_ method: String, _ data: [UInt8]?) {
         let (access, request) = (self.access, self.request)
         guard let exchange: EnhancedExchange = access.beginExchange(method, request, passwords: self.passwords) else {
-            // [MQTT-4.12.0-1]
+            // An unsupported authentication method must end the connection. [MQTT-4.12.0-1]
             return self.refuse(.badAuthenticationMethod, "unsupported authentication method")
         }
         self.exchange = exchange
@@ -185,7 +185,8 @@ final class Login {
         }
     }
 
-    /// The authenticated user must match the one named by the certificate or, without one, by CONNECT.
+    /// Handles the result of enhanced authentication. The authenticated user must match the user that the certificate
+    /// names or, if it names none, the user in CONNECT.
     private func onExchangeResult(_ result: LoginResult) {
         guard case .accepted(let client, _) = result,
             let claimed: String = self.request.certificateUser ?? self.request.userName, !claimed.isEmpty,

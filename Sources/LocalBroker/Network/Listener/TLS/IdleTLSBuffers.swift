@@ -4,8 +4,9 @@ import NIOCore
 /// for each direction, at its peak size. After a 200 kB message in each direction, a connection keeps 55 kB with this
 /// type and 317 kB without it (the workload of `test_tls_memory.py`).
 ///
-/// The buffers are private to the handler, so they are captured from its output. A buffer that is referenced here would
-/// be copied when the handler reuses it, so each reference is dropped before that. Owned by the shard's event loop.
+/// The buffers are private to the TLS handler, so they are captured from its output. The handler would copy a buffer
+/// that is still referenced here, so each reference is dropped before the handler reuses the buffer. Owned by the
+/// shard's event loop.
 final class IdleTLSBuffers {
     /// A smaller read or write touches too few pages to be worth a timer.
     private static let burstBytes = 8 * 1024

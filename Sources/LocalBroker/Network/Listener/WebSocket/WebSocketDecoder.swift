@@ -8,7 +8,7 @@ struct WebSocketDecoder {
     /// A control frame that needs a response.
     enum Control: Equatable {
         case ping(ByteBuffer)
-        /// The client closes, with this code if it sent one. Ignore what follows.
+        /// A close frame, with its status code if the client sent one. The caller must ignore any later input.
         case close(code: UInt16?)
     }
 
@@ -102,7 +102,7 @@ struct WebSocketDecoder {
             }
             self.isInMessage = !self.isFinal
         case .text:
-            // [MQTT-6.0.0-1]
+            // MQTT packets must be sent in binary frames. [MQTT-6.0.0-1]
             guard !self.isInMessage else {
                 throw .violation(.protocolError, "new message before the previous one was complete")
             }

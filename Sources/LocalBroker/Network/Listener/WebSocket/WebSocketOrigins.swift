@@ -63,7 +63,7 @@ enum WebSocketOrigins: Equatable {
     /// which a browser never gives to a page from the internet.
     private static func isApp(_ origin: String) -> Bool {
         guard let scheme = Self.parts(origin[...])?.scheme, !scheme.isEmpty else { return false }
-        // [RFC 3986, 3.1]
+        // These are the characters that a URI scheme may contain. [RFC 3986, 3.1]
         let isScheme = scheme.utf8.allSatisfy { byte in
             byte == UInt8(ascii: "+") || byte == UInt8(ascii: ".")
                 || (LocalName.isLetter(byte) && byte != UInt8(ascii: "_"))

@@ -50,9 +50,9 @@ struct WebSocketRequest {
         return requested.isEmpty || requested == (path.last == "/" ? path.dropLast() : path[...])
     }
 
-    /// [RFC 6455, 4.2.1, 4.2.2]
+    /// Decides whether to accept the request. [RFC 6455, 4.2.1, 4.2.2]
     ///
-    /// - Parameter path: the path that the request must ask for, unless that is `/`.
+    /// - Parameter path: the path at which MQTT is served. A request for `/` is accepted too.
     func decision(path: String, origins: WebSocketOrigins) -> Decision {
         guard self.head.version == .http1_1 else { return .refuse(status: 400, reason: "HTTP/1.1 is required") }
         guard self.head.headers["host"].count == 1 else {
@@ -96,7 +96,7 @@ struct WebSocketRequest {
 
     // MARK: Responses
 
-    /// [MQTT-6.0.0-4]
+    /// The response to an accepted request, which names the selected MQTT subprotocol. [MQTT-6.0.0-4]
     private static func acceptance(key: String, subprotocol: Substring) -> String {
         """
         HTTP/1.1 101 Switching Protocols\r

@@ -68,7 +68,7 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
         } catch HTTPParserError.headerOverflow {
             return tooLarge
         } catch {
-            // A fault in a complete request is more informative than one in the bytes after it.
+            // If a complete request is invalid, report that instead of the syntax error in the bytes after it.
             if let decision = self.requestDecision, case .refuse = decision { return decision }
             return .refuse(status: 400, reason: self.syntaxErrorReason)
         }
