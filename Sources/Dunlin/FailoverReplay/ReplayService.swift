@@ -17,6 +17,8 @@ final class ReplayService: Sendable {
 
     private struct State {
         var replay: FailoverReplay?
+        /// What the peers report while this node is starting. A peer may fail before it could repeat a report.
+        var earlyTickets: ReplayTickets = ReplayTickets()
         var feed: Feed = Feed(pageSize: ReplayService.pageSize)
         var requests: [FailoverReplay.Request] = []
         var tasks: [Task<Void, Never>] = []
@@ -53,7 +55,11 @@ final class ReplayService: Sendable {
             process: process,
             now: self.broker.nowMilliseconds
         ) { [weak self] in self?.onEvent($0) }
-        self.state.withLock { $0.replay = replay }
+        self.state.withLock { state in
+            let early = exchange(&state.earlyTickets, with: ReplayTickets())
+            replay.withTickets { $0 = early }
+            state.replay = replay
+        }
         await replay.attach(to: self.broker)
         self.cluster.observeNewLinks { [weak self] in self?.restartFeed(for: $0, replay) }
         for peer in await self.cluster.contacts().peers { self.restartFeed(for: peer.name, replay) }
@@ -81,7 +87,7 @@ final class ReplayService: Sendable {
     func addRequests(to router: inout ControlRouter) {
         router.add(ReplayUpdate.self) { update in
             let shift = self.broker.nowMilliseconds.lead(over: update.now)
-            try self.running().withTickets { tickets in
+            self.changeTickets { tickets in
                 if update.isFirst { tickets.removeOpen { $0 == update.process } }
                 for subscriber in update.changed { tickets.add(subscriber, shift: shift) }
                 for key in update.closed { tickets.remove(key) }
@@ -124,6 +130,12 @@ final class ReplayService: Sendable {
             evictedThrough: buffer.evictedThrough,
             contacts: contacts.times
         )
+    }
+
+    private func changeTickets(_ change: (inout ReplayTickets) -> Void) {
+        self.state.withLock { state in
+            if let replay = state.replay { replay.withTickets(change) } else { change(&state.earlyTickets) }
+        }
     }
 
     private func running() throws -> FailoverReplay {
@@ -202,7 +214,8 @@ final class ReplayService: Sendable {
             guard !ReplayUpdate.isUnsupported(error: "\(error)"), mayRepeat,
                 await self.cluster.contacts().peers.contains(where: { $0.name == peer })
             else { return }
-            // A starting peer refuses at once and does not announce when it is ready. This task is never cancelled.
+            // Release 0.6.0 refuses at once while it starts, and does not announce when it is ready. This task is never
+            // cancelled.
             try? await Task.sleep(for: Self.retryTime)
             self.restartFeed(for: peer, replay)
         }
