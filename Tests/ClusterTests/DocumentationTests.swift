@@ -96,10 +96,10 @@ struct DocumentationTests {
     func frameTable() throws {
         let page = try self.page()
         let names = [
-            "hello", "hello answer", "position", "publish", "publish once", "table delta", "snapshot begin",
+            "hello", "hello response", "position", "publish", "publish once", "table delta", "snapshot begin",
             "snapshot entries", "snapshot end", "retained records", "heartbeat", "acknowledgement", "snapshot request",
-            "retained request", "goodbye", "control", "relay", "relay answer", "clocks", "copy", "copied",
-            "connections", "check request", "check report", "question", "answer", "held", "written", "backpressure",
+            "retained request", "close", "control", "relay", "relay response", "clocks", "replication", "replicated",
+            "connections", "check request", "check report", "request", "response", "held", "written", "backpressure",
             "outbox", "completed jobs", "waiting publisher", "verified passwords", "retired directories",
             "write request", "membership",
         ]

@@ -5,6 +5,14 @@ import Synchronization
 
 /// Records acknowledgements in the histories of one shard's sessions, and bounds, stores and expires those histories.
 ///
+/// While a session has a `SessionLedger`, the identities of its acknowledged messages are added to its
+/// `DeliveryHistory`. Recording ends a minute after the cluster has settled, and a history is deleted a minute after
+/// its ledger. A stored history remains while a member that left gracefully is expected to return. Stored rows that
+/// are malformed or match no session are deleted at startup (`StoredHistories`).
+///
+/// Each migration renews the ledger. A node therefore also removes the deliveries that it saw in a history at least
+/// four minutes earlier, if the cluster has been healthy since and the queue is empty (`DeliveryHistoryAging`).
+///
 /// Owned by the shard's event loop.
 final class DeliveryHistoryRecorder {
     /// The limit on the weight of all histories of a node, which corresponds to 32 MiB.

@@ -1,8 +1,27 @@
 /// Chooses where a session's packet identifiers continue if another copy of the session may have used some.
 ///
-/// A client drops a QoS 2 message as a duplicate if it is still waiting for PUBREL with the same packet identifier. A
-/// session with a QoS 2 subscription therefore stays within one `IdentifierRange`, and each kind of copy moves ahead by
-/// a different number of ranges.
+/// A client drops a QoS 2 message as a duplicate if it still holds its identifier from another copy. Identifiers are
+/// therefore divided into 16 ranges by their top four bits (`IdentifierRange`), and a stored session with a QoS 2
+/// subscription stays within one range. So does any session with such a subscription after a failed migration. If
+/// messages have identities, and always after a failed migration, a copy continues at a random point of another range:
+///
+/// | copy | range |
+/// |---|---|
+/// | Loaded after a restart | 1 to 3 ahead, modulo 15 |
+/// | Kept by the source of a failed migration | 4 or 5 ahead |
+/// | In a promoted replica | 6 ahead, plus the number of replicas tried before it, up to 3 |
+/// | New and persistent, without Clean Start, while a member is unreachable | 15 |
+///
+/// In a merge (`QueueMerge`), the other copy's messages that await PUBREC *carry* their identifiers into the merged
+/// queue, so that the client recognizes those that it has. The node sends PUBREL for such an identifier instead
+/// (`OwedReleases`) if it lies in the merged session's own range, or if the message is not sent again, for example
+/// because the session has delivered it under another identifier. The client may never have seen the released one.
+///
+/// If the other copy is lost, the client keeps its identifiers. It can drop one message for each of them if several
+/// further restarts or failovers lead back to that range.
+///
+/// Bridges, and sessions stored by release 0.3.0, use all identifiers. After a failover, they precede each new QoS 2
+/// message with a PUBREL (`SessionLedger.releasesFirst`).
 struct PacketIDOffsets: Sendable {
     enum Copy {
         case restarted

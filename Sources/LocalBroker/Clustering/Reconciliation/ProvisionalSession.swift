@@ -2,8 +2,10 @@ import NIOCore
 
 /// Marks a session that was recovered from the replica of an unreachable node, and that no client has resumed since.
 ///
-/// The original may still be in use behind a network partition. A provisional session therefore yields to any other
-/// copy, and postpones its will.
+/// The original may still be in use behind a network partition. A provisional session therefore postpones its will and
+/// its expiry (`docs/reference/failover.md#when-a-node-fails`), and its low epoch makes it yield in a merge to any copy
+/// that is not provisional. If that copy is the original, or has the original's `SessionHome` with the same or a later
+/// batch, the merge ignores the provisional session's subscriptions and the messages that came from the replica.
 final class ProvisionalSession: Sendable {
     static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.

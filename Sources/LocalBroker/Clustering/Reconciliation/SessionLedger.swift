@@ -17,6 +17,10 @@ struct SessionHome: Hashable, Sendable {
 ///
 /// While a session has a ledger, acknowledgements are added to its `DeliveryHistory`, which is checked before each
 /// send.
+///
+/// A ledger migrates with its session, but is neither stored nor replicated. `SessionReconciler.sweep` checks the
+/// ledgers once a minute. It drops one after two consecutive checks in a healthy cluster, once the messages that were
+/// queued at the first check are finished.
 struct SessionLedger: Sendable {
     private static let homesMax: Int = 32
     private static let unsubscribedMax: Int = 256

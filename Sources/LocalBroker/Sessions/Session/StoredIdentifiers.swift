@@ -6,6 +6,7 @@ struct StoredIdentifiers: Equatable, Sendable {
 
     var range: IdentifierRange
     /// How many QoS 2 messages at the head of the queue may have been sent without a stored PUBREC.
+    /// While the client is connected, this is its window. These messages are loaded as in flight.
     var possiblySent: Int
 
     static func name(session: UInt64) -> String { "\(StoredReleases.settingPrefix)\(session)/\(Self.suffix)" }

@@ -41,6 +41,10 @@ import Synchronization
 /// - After a network partition, a connection whose will was presumed takes a higher epoch, which supersedes the false
 ///   will. If a subscriber has already received it, the client is disconnected, so that it announces itself again.
 /// - If the log has forgotten a connection, a stale will can get through, but a valid will is never dropped.
+/// - If a connection receives data more than 5 s after its node learned of a higher epoch, it has not been replaced.
+///   Within a second it takes that epoch plus 1 and is announced again, and its will is stored again.
+/// - A restart loses most of the log. While a member is absent, a client without an entry therefore gets an epoch above
+///   the timestamp of any will that is retained on its will topic.
 ///
 /// Shared by all shards. `WillOrdering` applies the decisions on each of them.
 final class WillRegistry: Sendable {

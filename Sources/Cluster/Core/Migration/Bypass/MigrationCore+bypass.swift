@@ -30,6 +30,16 @@ extension MigrationCore {
         return actions + ready.flatMap { self.finishIfDone($0, now: now) }
     }
 
+    /// Whether the claim may finish without the response of a bypassed peer. All other members must have responded.
+    ///
+    /// A claim does not use a bypass if:
+    ///
+    /// - a promoted replica exists, or the session is arriving from another node or expected from a replica;
+    /// - the peer is one of the client's last two nodes, or the last one is gone;
+    /// - the session belongs to a bridge, or this node has recently published the client's will; or
+    /// - this node has no session for the client, and the `ClientLocationTable` may have missed one. That is so if the
+    ///   table has evicted any entry since the node started, if the client reuses an identifier that a node may have
+    ///   assigned, or if the client is known at two other nodes and does not request a clean start.
     func canBypass(_ claim: Claim) -> Bool {
         guard !self.bypass.isIdle, claim.awaited.count == 1, let peer = claim.awaited.first,
             self.bypass.isBypassed(peer), !claim.requiresAllResponses

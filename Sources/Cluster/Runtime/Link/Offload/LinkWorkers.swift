@@ -18,6 +18,19 @@ extension LinkWorker: Sendable {}
 /// Runs the links' jobs on all of a node's event loops. A job has no side effects, so it can run on any loop, and more
 /// than once.
 ///
+/// The first shard's event loop, the *link loop*, owns all cluster links. Without parallel matching, it takes half of
+/// the CPU time of a saturated receiver with four shards (`Benchmarks/scaling.py threads`). A node with several shards
+/// therefore distributes compression, decompression and the matching of incoming messages over all loops.
+///
+/// `OrderedJobs` returns the results in order. The link loop applies a match (`RoutedBatch`) only if the routes to
+/// sessions are unchanged, and otherwise matches again. Ordering, markers and acknowledgements thus work as with one
+/// shard.
+///
+/// - A handoff costs two wake-ups, so small batches stay on the link loop (`OffloadLimits`), as do sockets and TLS.
+/// - Retained messages, wills and messages for share groups stay there too, because they depend on its state.
+/// - Each stage of a connection applies backpressure at 256 KiB of work in progress per shard, or at most 4 MiB.
+/// - The link loop does a job itself if another loop has not finished it within 100 to 200 ms.
+///
 /// Owned by the link loop.
 final class LinkWorkers {
     let loop: any EventLoop
