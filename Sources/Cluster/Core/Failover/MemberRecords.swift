@@ -67,7 +67,7 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         self.members[name]?.hasLeft = true
     }
 
-    /// Removes the record of a member that now runs without a data directory.
+    /// Removes this node's own record, or that of a member that now runs without a data directory.
     package mutating func remove(_ name: String) {
         self.members[name] = nil
     }

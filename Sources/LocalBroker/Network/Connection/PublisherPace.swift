@@ -7,8 +7,8 @@ import NIOCore
 /// acknowledgements outstanding. A periodic publisher can look the same, so the report is renewed only while the
 /// publisher is faster than before.
 struct PublisherPace: Sendable {
-    /// The number of consecutive waiting cycles that causes a report. Messages that arrive independently of their
-    /// acknowledgements rarely produce this many.
+    /// The streak of waiting cycles that causes a report; one clear cycle counts as half of it. Messages that arrive
+    /// independently of their acknowledgements rarely produce such a streak.
     private static var streakMin: UInt8 { 8 }
     private static var renewalInterval: TimeAmount { .nanoseconds(WaitingPublishers.leaseTime.nanoseconds / 2) }
     /// A report ends after this time, so that the publisher is measured again. Publishers that did not become faster

@@ -15,8 +15,8 @@ struct ConfigurationFile {
     /// How many nodes of a file are read, and how deep they may be nested. Repeated aliases count each time.
     private static let nodesMax = 10_000
     private static let depthMax = 16
-    /// The number of errors in a file that get a spelling suggestion. It is limited, because a suggestion compares the
-    /// key with every setting.
+    /// Only the first errors of a file, up to this number, can get a spelling suggestion, because a suggestion compares
+    /// the key with every setting.
     static let suggestionsMax: Int = 20
     /// The maximum total size of the keys and values that are read. A limit is needed because aliases can repeat a long
     /// text.
