@@ -86,9 +86,9 @@ def test_the_reference_shows_the_defaults():
 def test_every_command_is_documented():
     clients = documented(r"\*\*`([a-z]+)", "client-commands.md")
     assert clients == {"pub", "sub", "rr"}
-    assert set(commands()) == documented(r"`node ([a-z][a-z-]+)") - {"help"} | clients
+    assert set(commands()) == documented(r"`dunlin ([a-z][a-z-]+)") - {"help"} | clients
     for group in ("key", "user", "role", "ban", "dead-letters", "queue", "retained"):
-        assert set(commands(group)) == documented(rf"`node {group} ([a-z]+)")
+        assert set(commands(group)) == documented(rf"`dunlin {group} ([a-z]+)")
 
 
 def test_the_reference_lists_the_reloadable_settings():
@@ -236,7 +236,7 @@ def test_flags_in_the_documentation_are_real():
     flags = all_flags() | {"--generate-completion-script"}
     pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     for page in pages:
-        for line in re.findall(r"^.*(?:\bnode|scripts/run(?: --quick)?) +(--(?!quick\b).*)$", page.read_text(), re.MULTILINE):
+        for line in re.findall(r"^.*(?:(?<![\w-])dunlin|scripts/run(?: --quick)?) +(--(?!quick\b).*)$", page.read_text(), re.MULTILINE):
             for flag in re.findall(r"--[a-z][a-z0-9-]+", line):
                 assert flag in flags, f"{page.name}: {flag}"
 

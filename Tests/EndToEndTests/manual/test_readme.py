@@ -50,7 +50,8 @@ class Shell:
         self.host = host
         (folder / ".build/release").mkdir(parents=True)
         (folder / ".build/release/node").symlink_to(os.path.abspath(BINARY))
-        (folder / ".build/node").symlink_to("release/node")
+        for name in ("dunlin", "node"):
+            (folder / ".build" / name).symlink_to("release/node")
 
     def run(self, script: str, status: int = 0, **variables: str) -> str:
         """Stops at the first failing command, and checks that the script leaves no process behind."""
@@ -114,16 +115,16 @@ def test_the_quick_start_recovers_a_queued_message(shell):
 @pytest.mark.parametrize("network", [1], indirect=True)
 def test_the_examples_of_the_users_guide_succeed(shell):
     text = (ROOT / "docs/guides/users.md").read_text()
-    (start,) = re.findall(r"`(node --users [^`]+)`", text)
+    (start,) = re.findall(r"`(dunlin --users [^`]+)`", text)
     script = f"""
         {start} &
-        while kill -0 $! && ! node status --ready; do sleep 0.2; done
+        while kill -0 $! && ! dunlin status --ready; do sleep 0.2; done
         exec <<<password
         {"".join(blocks(text))}
         kill $!
         wait $!
     """
-    assert "Added user ann." in shell.run(script, PATH=f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}")
+    assert "Added user ann." in shell.run(script, PATH=f"{shell.folder}/.build:{ENVIRONMENT['PATH']}")
 
 
 def step(heading: str) -> str:
@@ -140,7 +141,7 @@ def test_the_recipe_has_at_most_six_simple_commands():
     commands = setup_commands()
     assert len(commands) <= 6
     for command in commands:
-        assert re.fullmatch(r"(\w+=\w+ )?node [^;&|`$()<>]+", command), command
+        assert re.fullmatch(r"(\w+=\w+ )?dunlin [^;&|`$()<>]+", command), command
 
 
 class Foreground(Node):
@@ -166,7 +167,7 @@ class Foreground(Node):
 @pytest.mark.full
 def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_path):
     """Only scp, systemd, host names and the typing of secrets are simulated."""
-    path = f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}"
+    path = f"{shell.folder}/.build:{ENVIRONMENT['PATH']}"
     generate, start, *changes = setup_commands()
     secret = servers[0].run(generate).strip()
 
@@ -190,14 +191,14 @@ def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_p
     until(lambda: all(server.is_whole() for server in servers), "every node has a replica in sync")
 
     for command in changes:
-        user = re.match(r"node user add (\w+)", command)
+        user = re.match(r"dunlin user add (\w+)", command)
         done = servers[-1].attempt(command, f"{user[1].upper()}_PASSWORD\n" if user else "")
         # A stalled node leaves the change pending. The check below shows that it has arrived.
         assert done.returncode == 0 or "The change is pending on" in done.stderr, done
 
     # Replicas may still be moving to the node that joined last.
-    until(lambda: servers[0].attempt(step("Check the cluster")).returncode == 0, "node check finds no differences")
-    members = json.loads(servers[0].run("node key list --json"))["members"]
+    until(lambda: servers[0].attempt(step("Check the cluster")).returncode == 0, "dunlin check finds no differences")
+    members = json.loads(servers[0].run("dunlin key list --json"))["members"]
     assert [len(member["keys"]) for member in members] == [1] * len(servers)
 
     connect = "cd dunlin-ca\n" + step("Connect a client")

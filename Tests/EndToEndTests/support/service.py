@@ -42,6 +42,7 @@ class Machine:
         (self._root / "deploy").symlink_to(ROOT / "deploy")
         (folder / "upper").mkdir()
         (folder / "bin").mkdir()
+        (folder / "bin/dunlin").symlink_to("/usr/local/bin/node")
         self._systemctl = folder / "bin/systemctl"
         self._systemctl.write_text(SYSTEMCTL)
         self._systemctl.chmod(0o755)
