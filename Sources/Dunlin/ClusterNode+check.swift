@@ -68,4 +68,46 @@ extension ClusterNode {
             throw ClusterNodeError(error) ?? error
         }
     }
+
+    /// A port on which a node listens.
+    package struct ListeningPort: Sendable {
+        /// The name in the `ready` line.
+        package let name: String
+        package let host: String
+        package let port: Int
+
+        package init(name: String, host: String, port: Int) {
+            self.name = name
+            self.host = host
+            self.port = port
+        }
+    }
+
+    /// Opens each port for a moment, and returns those that another socket has. Other failures are ignored.
+    package static func portsInUse(_ configuration: ClusterNodeConfiguration) async -> [ListeningPort] {
+        var taken: [ListeningPort] = []
+        for listener in configuration.broker.listeners where listener.socketPath == nil {
+            do {
+                try await ListenerAddresses.check(listener, port: listener.port)
+            } catch {
+                guard case .cannotListen(_, _, ListenFailure.inUse)? = error as? BrokerError else { continue }
+                taken.append(ListeningPort(name: listener.name, host: listener.host, port: listener.port))
+            }
+        }
+        if let port = configuration.gossipPort {
+            do {
+                try await GossipNode.checkSockets(host: configuration.gossipHost, port: port, isPortSkipped: false)
+            } catch {
+                if case .portInUse? = error as? GossipError {
+                    taken.append(ListeningPort(name: "gossip", host: configuration.gossipHost, port: port))
+                }
+            }
+        }
+        if configuration.hasLinks, let port = configuration.linkPort,
+            await ListenFailure.reason(host: configuration.linkHost, port: port) == ListenFailure.inUse
+        {
+            taken.append(ListeningPort(name: "link", host: configuration.linkHost, port: port))
+        }
+        return taken
+    }
 }

@@ -32,7 +32,7 @@ struct MosquittoAccessPluginTests {
     func dynamicSecurity(text: String) throws {
         let translation = try self.translate(text)
         #expect(translation.closedCount == 0)
-        #expect(translation.importCommand == "node user import '/my users.json'")
+        #expect(translation.importCommand == "dunlin user import '/my users.json'")
         for part in ["\nusers: true", "\ndata: ", "anonymous: nobody"] { #expect(translation.yaml.contains(part)) }
         #expect(!translation.yaml.contains("Fix before starting"))
     }
@@ -45,7 +45,7 @@ struct MosquittoAccessPluginTests {
             ("auth_opt_http_response_mode json", "auth-format: go-auth-json"),
             ("auth_opt_http_timeout 30", "auth-timeout: 9"),
             ("auth_opt_http_with_tls true", "auth-url: 'https://127.0.0.1:80/login'"),
-            ("auth_opt_backends files, http\nauth_opt_files_password_path /pw", "node user import /pw"),
+            ("auth_opt_backends files, http\nauth_opt_files_password_path /pw", "dunlin user import /pw"),
         ]
     )
     func service(line: String, expected: String) throws {

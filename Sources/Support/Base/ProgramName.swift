@@ -1,10 +1,10 @@
 import Synchronization
 
-/// The command that help and hints tell users to type. The Debian package installs `node` as `dunlin`.
+/// The command that help and hints tell users to type. The program can be started as `dunlin` or as `node`.
 package enum ProgramName {
-    private static let name: Mutex<String> = Mutex("node")
+    private static let name: Mutex<String> = Mutex("dunlin")
 
-    /// The command's name. It stays `node` in an application that embeds the broker, which has no such commands.
+    /// The command's name. It stays `dunlin` in an application that embeds the broker, which has no such commands.
     package static var current: String { self.name.withLock { $0 } }
 
     /// Uses the last component of the path that the program was started by, if a shell would take it unquoted.

@@ -29,14 +29,22 @@ struct Node: AsyncParsableCommand {
             which override the file. The config command prints the effective settings.
             """,
         version: BrokerVersion.current,
-        subcommands: Node.administrationCommands + MessageCommand.all
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Setup",
+                subcommands: [
+                    DemoCommand.self, InitCommand.self, InviteCommand.self, JoinCommand.self, ConfigCommand.self,
+                ]
+            ),
+            CommandGroup(name: "Message", subcommands: MessageCommand.all + AdminCommands.messages),
+            CommandGroup(name: "Monitoring", subcommands: AdminCommands.monitoring),
+            CommandGroup(name: "Access", subcommands: AdminCommands.access),
+            CommandGroup(
+                name: "Maintenance",
+                subcommands: AdminCommands.maintenance + [BackupCommand.self, RestoreCommand.self]
+            ),
+        ]
     )
-
-    private static var administrationCommands: [any ParsableCommand.Type] {
-        [InitCommand.self, InviteCommand.self, JoinCommand.self, ConfigCommand.self] + AdminCommands.operations + [
-            BackupCommand.self, RestoreCommand.self,
-        ] + AdminCommands.access
-    }
 
     /// The settings on the command line, declared here only so that the parser checks them. `run` combines them with
     /// the file and the environment.
@@ -52,6 +60,7 @@ struct Node: AsyncParsableCommand {
         var arguments: [String] = []
         do {
             arguments = try ProcessArguments.read()
+            if let problem = CommandLineHints.unknownCommand(in: arguments) { self.exit(problems: [problem]) }
             var command = try self.parseAsRoot(CommaLists.expand(arguments))
             if var command = command as? any AsyncParsableCommand {
                 try await command.run()
@@ -68,10 +77,18 @@ struct Node: AsyncParsableCommand {
             if isValue, let problem = SecretSettings.replacement(for: self.message(for: error), arguments: arguments) {
                 problems.append(problem)
             }
+            if isValue, let problem = CommandLineHints.foreignFlag(in: self.message(for: error), arguments: arguments) {
+                problems.append(problem)
+            }
             guard !problems.isEmpty else { self.exit(withError: error) }
-            Output.write(problems.map { "Error: \($0)\n" }.joined(), to: STDERR_FILENO)
-            self.exit(withError: ExitCode.validationFailure)
+            self.exit(problems: problems)
         }
+    }
+
+    /// Prints errors in the command line, and exits with the status 64.
+    private static func exit(problems: [String]) -> Never {
+        Output.write(problems.map { "Error: \($0)\n" }.joined(), to: STDERR_FILENO)
+        self.exit(withError: ExitCode.validationFailure)
     }
 
     func run() async throws {

@@ -48,14 +48,21 @@ extension NodeProcess {
     }
 
     private func checkListeners(skipping ports: Set<Int>, sockets: Set<String> = []) async throws {
-        if self.options.needsConsole, let console = try self.makeConsole() {
-            do {
-                try await console.checkPort(skipping: ports)
-            } catch {
-                throw NodeError.noConsolePort(reason: "\(error)")
-            }
+        do {
+            try await self.checkConsolePort(skipping: ports)
+            try await ClusterNode.checkListeners(self.configuration, skipping: ports, sockets: sockets)
+        } catch {
+            throw await self.listingPortsInUse(after: error, skipping: ports)
         }
-        try await ClusterNode.checkListeners(self.configuration, skipping: ports, sockets: sockets)
+    }
+
+    private func checkConsolePort(skipping ports: Set<Int>) async throws {
+        guard self.options.needsConsole, let console = try self.makeConsole() else { return }
+        do {
+            try await console.checkPort(skipping: ports)
+        } catch {
+            throw NodeError.noConsolePort(reason: "\(error)")
+        }
     }
 
     /// The running node that a node with these settings would replace, if it responds.

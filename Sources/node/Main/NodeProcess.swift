@@ -39,6 +39,14 @@ struct NodeProcess {
     ///
     /// - Throws: an error that says what to do, if the node cannot start.
     func run() async throws {
+        do {
+            try await self.startAndServe()
+        } catch {
+            throw await self.listingPortsInUse(after: error)
+        }
+    }
+
+    private func startAndServe() async throws {
         // A client that closes its connection must not end the process.
         signal(SIGPIPE, SIG_IGN)
         let watchdog = ServiceWatchdog()
@@ -184,6 +192,8 @@ enum NodeError: Error, CustomStringConvertible {
     case noListeners
     case sessionsLeft(Int)
     case noConsolePort(reason: String)
+    /// Each entry is an address with its setting.
+    case portsInUse([String])
     case noLogFile(path: String, reason: String)
 
     /// A sentence that says what to do.
@@ -198,6 +208,12 @@ enum NodeError: Error, CustomStringConvertible {
             explains in comments why each is disabled), or set mqtt-port to off if this is intended
             """
         case .noConsolePort(let reason): "\(reason); change console-port or console-bind"
+        case .portsInUse(let entries):
+            """
+            \(entries.joined(separator: ", ")) \(entries.count == 1 ? "is" : "are") in use; stop the other node or \
+            broker, or choose other ports (0 picks a free one); nodes on one host each need their own ports and \
+            --name, or their own --bind address, such as 127.0.0.2
+            """
         case .noLogFile(let path, let reason):
             "cannot open the log file \(path): \(reason); check that its directory exists and is writable by the node's user"
         }

@@ -1,14 +1,14 @@
 import ArgumentParser
 import Support
 
-/// The output of `node --help`: the commands, then the common options. `--help-hidden` prints the parser's full help.
+/// The output of `--help`: the groups of commands, then the common options. `--help-hidden` prints the parser's full
+/// help.
 ///
 /// The other options are not declared hidden, because the parser would omit them from shell completion too.
 enum ShortHelp {
     private static let commonOptions: [String] = [
-        "config", "bind", "mqtt-port", "mqtts-port", "console-port", "data", "join", "name",
-        "replicas", "cluster-key-file", "users/--no-users", "password-file", "acl-file", "tls-cert", "tls-key",
-        "uplink-to", "log-level", "log-format", "version",
+        "config", "bind", "mqtt-port", "data", "join", "name", "cluster-key-file", "users/--no-users", "tls-cert",
+        "tls-key", "log-level", "log-format", "version",
     ]
 
     /// Whether the parser threw this error to show the top-level help. Its error types are not public, so the text is
@@ -26,8 +26,7 @@ enum ShortHelp {
             USAGE: \(program) [<options>]                Run a broker node.
                    \(program) <subcommand> [<options>]   Run one of the commands below.
 
-            SUBCOMMANDS:
-            \(Self.commandLines.joined(separator: "\n"))
+            \(Node.configuration.groupedSubcommands.map(Self.section).joined(separator: "\n\n"))
 
             COMMON OPTIONS:
             \(Self.optionLines.joined(separator: "\n"))
@@ -40,14 +39,14 @@ enum ShortHelp {
             """
     }
 
-    private static var commandLines: [String] {
-        var lines: [String] = []
-        for command in Node.configuration.subcommands {
+    private static func section(_ group: CommandGroup) -> String {
+        var lines: [String] = ["\(group.name.uppercased()) SUBCOMMANDS:"]
+        for command in group.subcommands {
             let name: String = command.configuration.commandName ?? ""
             let padding: String = String(repeating: " ", count: max(2, 14 - name.count))
             lines.append("  \(name)\(padding)\(command.configuration.abstract)")
         }
-        return lines
+        return lines.joined(separator: "\n")
     }
 
     /// The entries of the common options, taken from the full help so that each option is described only once.

@@ -236,7 +236,7 @@ def test_flags_in_the_documentation_are_real():
     flags = all_flags() | {"--generate-completion-script"}
     pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     for page in pages:
-        for line in re.findall(r"^.*(?:(?<![\w-])dunlin|scripts/run(?: --quick)?) +(--(?!quick\b).*)$", page.read_text(), re.MULTILINE):
+        for line in re.findall(r"^.*(?:(?<![\w-])(?<!--name )(?<!generic )dunlin|scripts/run(?: --quick)?) +(--(?!quick\b).*)$", page.read_text(), re.MULTILINE):
             for flag in re.findall(r"--[a-z][a-z0-9-]+", line):
                 assert flag in flags, f"{page.name}: {flag}"
 
@@ -314,8 +314,7 @@ def test_a_port_in_use_is_named(listener):
         flags = [word for name, number in ports.items() for word in (f"--{name}-port", str(number))]
         done = run("--bind", "127.0.0.1", *flags)
     assert done.returncode not in (0, 64)
-    assert f"127.0.0.1:{port}" in done.stderr
-    assert "in use" in done.stderr
+    assert f"Error: 127.0.0.1:{port} (--{listener}-port) is in use" in done.stderr
     assert not done.stdout.startswith("ready")
 
 

@@ -57,7 +57,7 @@ def test_the_check_tries_every_address_of_a_name():
     with socket.create_server((V6, 0), family=socket.AF_INET6) as taken:
         listener = ["--mqtt-bind", "localhost", "--mqtt-port", taken.getsockname()[1]]
         done = run(*CHECK, "--gossip-port", "off", "--ws-port", "off", *listener)
-    assert done.returncode == 1 and "the address is in use" in done.stderr
+    assert done.returncode == 1 and "(--mqtt-port) is in use" in done.stderr
 
 
 @pytest.mark.parametrize(

@@ -201,7 +201,7 @@ def test_a_console_port_in_use_is_fatal_only_if_it_was_set_explicitly(cluster):
         env=ENVIRONMENT,
     )
     assert node.returncode == 1
-    assert f"cannot listen on {address} port {port}" in node.stderr and "console-port" in node.stderr
+    assert f"{address}:{port} (--console-port) is in use" in node.stderr
     with socket.create_server(("127.0.0.99", 7948)):
         other = cluster.node(address="127.0.0.99")
         assert other.ready["console"] == "off"

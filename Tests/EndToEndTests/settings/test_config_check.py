@@ -82,7 +82,7 @@ def test_a_check_tolerates_the_node_that_runs_with_these_settings_but_no_other(c
     assert done.stderr.endswith("The settings are valid.\n")
     assert sorted(os.listdir(data)) == before
     other = check("--name", "other", "--bind", node.address, "--mqtt-port", node.ports["mqtt"], *control)
-    assert (other.returncode, f"{node.host}: the address is in use" in other.stderr) == (1, True), other.stderr
+    assert (other.returncode, f"{node.host} (--mqtt-port) is in use" in other.stderr) == (1, True), other.stderr
 
 
 def test_a_control_socket_that_another_node_uses_is_reported(cluster, tmp_path):
@@ -133,7 +133,7 @@ def test_privileged_ports_are_checked_as_for_a_service_with_the_capability(open_
         holder.listen()
         flags = ["--mqtt-port", port, "--user", "nobody"]
         done = check(*flags)
-        assert (done.returncode, "the address is in use" in done.stderr) == (1, True), done.stderr
+        assert (done.returncode, f":{port} (--mqtt-port) is in use" in done.stderr) == (1, True), done.stderr
     assert check(*flags).returncode == 0
 
 

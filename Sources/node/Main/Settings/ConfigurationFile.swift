@@ -57,7 +57,22 @@ struct ConfigurationFile {
         var file = ConfigurationFile(path: path, catalogue: catalogue)
         file.read(yaml)
         file.layer.validate(catalogue)
+        if !file.layer.problems.isEmpty, Self.isMosquittoFormat(yaml) {
+            file.layer.problems = [
+                "\(path) is in mosquitto's format, not YAML; \(CommandLineHints.conversion(of: path))"
+            ]
+        }
         return file.layer
+    }
+
+    /// Whether the first line that is not a comment has one of mosquitto's options, followed by a value without a
+    /// colon between them.
+    private static func isMosquittoFormat(_ text: String) -> Bool {
+        let lines = text.split(whereSeparator: \.isNewline).lazy.map { $0.drop(while: \.isWhitespace) }
+        guard let line = lines.first(where: { !$0.isEmpty && $0.first != "#" }) else { return false }
+        let words = line.split(maxSplits: 1, whereSeparator: \.isWhitespace).map(String.init)
+        guard words.count == 2, !words[0].contains(":") else { return false }
+        return MosquittoOption(MosquittoOption.renamed[words[0]] ?? words[0]) != nil
     }
 
     private mutating func read(_ yaml: String) {

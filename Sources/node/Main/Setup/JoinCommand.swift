@@ -36,6 +36,16 @@ struct JoinCommand: ParsableCommand {
     @OptionGroup var setup: SetupOptions
 
     func run() throws {
+        if self.file != "-", access(self.file, F_OK) != 0, errno == ENOENT, !self.file.contains("/"),
+            HostPort(argument: self.file) != nil
+        {
+            throw SetupError(
+                """
+                there is no file \(self.file.logged); this command takes an invitation from \
+                '\(ProgramName.current) invite'; \(CommandLineHints.joining(self.file))
+                """
+            )
+        }
         var given: [String: String] = [:]
         for entry in try SetupOptions.givenSettings() {
             guard Self.ownSettings.contains(entry.key) else {

@@ -74,7 +74,7 @@ struct CheckTests {
 
             retained messages differ between n2 (11 messages) and n1 (12 messages) in 1 of 256 hash buckets
               Nodes exchange missing messages automatically. If this persists, check the "retained" limit in \
-            "node status" on both nodes.
+            "dunlin status" on both nodes.
 
             """
         #expect(response.text == text)
