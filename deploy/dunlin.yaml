@@ -1,6 +1,6 @@
-# Sample configuration for `node --config dunlin.yaml`. Every setting is shown with its default or an example value;
+# Sample configuration for `dunlin --config dunlin.yaml`. Every setting is shown with its default or an example value;
 # uncomment the ones that you want to change. Flags (--mqtt-port) and environment variables (DUNLIN_MQTT_PORT) override
-# this file. `node config --config dunlin.yaml` prints the effective settings. See docs/reference/configuration.md.
+# this file. `dunlin config --config dunlin.yaml` prints the effective settings. See docs/reference/configuration.md.
 
 # Addresses and ports -------------------------------------------------------------------------------------------------
 
@@ -94,11 +94,11 @@
 # Node name, unique within the cluster. Default: the name stored in the data directory, or the host name.
 #name: gateway3
 
-# Keys that encrypt gossip and cluster links, one per line (node key generate). Use the same keys on every node. Without
-# keys, nodes communicate only over private addresses.
+# Keys that encrypt gossip and cluster links, one per line (dunlin key generate). Use the same keys on every node.
+# Without keys, nodes communicate only over private addresses.
 #cluster-key-file: /var/lib/dunlin/cluster.keys
 
-# Instead of cluster-key-file: a secret of at least 16 bytes (node key generate), usually set as DUNLIN_CLUSTER_SECRET.
+# Instead of cluster-key-file: a secret of at least 16 bytes (dunlin key generate), usually in DUNLIN_CLUSTER_SECRET.
 # cluster-secret: SECRET
 
 # Secure cluster links with certificates instead of the cluster key. The CA must sign only node certificates.
@@ -126,11 +126,11 @@
 
 # Authentication and authorization ------------------------------------------------------------------------------------
 
-# Users and roles shared by all nodes (node user, node role). Requires data, and either authenticated cluster links or
-# gossip-port: off.
+# Users and roles shared by all nodes (dunlin user, dunlin role). Requires data, and either authenticated cluster links
+# or gossip-port: off.
 #users: false
 
-# Password file (node passwd) and access control list. Default: none.
+# Password file (dunlin passwd) and access control list. Default: none.
 #password-file: /etc/dunlin/passwords
 #acl-file: /etc/dunlin/acl
 

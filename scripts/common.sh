@@ -148,7 +148,7 @@ require_static_runtime() {
 # are in DIRECTORY/release.
 #
 # This is a debug build in everything but name. SwiftPM's debug configuration defines DEBUG, with which
-# swift-argument-parser validates all option declarations on every run, and each `node` command takes seconds.
+# swift-argument-parser validates all option declarations on every run, and each `dunlin` command takes seconds.
 use_unoptimized_build() {
     local flag
     precompile_headers "$1" -O0

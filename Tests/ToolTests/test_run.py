@@ -39,7 +39,8 @@ def test_each_form_runs_and_links_its_own_binary(checkout):
         done = run(checkout, "scripts/run", *flags, "--name", "a")
         assert (done.stdout, "is unoptimized" in done.stderr) == (f"{kind} --name a\n", bool(flags))
         assert "--build-system native" in done.stderr
-        assert run(checkout, ".build/node").stdout == f"{kind}\n"
+        for name in ["dunlin", "node"]:
+            assert run(checkout, f".build/{name}").stdout == f"{kind}\n"
 
 
 def test_the_quick_form_shares_the_build_of_the_tests(checkout):

@@ -92,8 +92,8 @@ spec:
             # A stopping pod accepts clients until its readiness probe has failed and it has left the service.
             - {name: DUNLIN_DRAIN_NOTICE, value: "15"}
             # Uncomment to require a login from MQTT clients, and then create a role and a user:
-            #   kubectl exec dunlin-0 -- node role set plant --read 'plant/#' --write 'plant/#'
-            #   kubectl exec -it dunlin-0 -- node user add alice --role plant
+            #   kubectl exec dunlin-0 -- dunlin role set plant --read 'plant/#' --write 'plant/#'
+            #   kubectl exec -it dunlin-0 -- dunlin user add alice --role plant
             # - {name: DUNLIN_USERS, value: "true"}
             # Replicate sessions to one other node for failover.
             - {name: DUNLIN_REPLICAS, value: "1"}
@@ -127,7 +127,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/dunlin}
-            # Holds the control socket: kubectl exec dunlin-0 -- node members
+            # Holds the control socket: kubectl exec dunlin-0 -- dunlin members
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tmp

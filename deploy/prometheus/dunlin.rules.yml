@@ -15,7 +15,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Dead cluster members: {{ $value }}; run node members, then restart them or run node forget."
+          summary: "Dead cluster members: {{ $value }}; run dunlin members, then restart them or run dunlin forget."
       - alert: DunlinTakesNoClients
         expr: dunlin_ready == 0
         for: 5m
@@ -38,7 +38,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no link to {{ $value }} peers; run node status for the reason."
+          summary: "{{ $labels.instance }} has no link to {{ $value }} peers; run dunlin status for the reason."
       - alert: DunlinMessagesLostBetweenNodes
         expr: increase(dunlin_link_dropped_total{reason="lost"}[10m]) > 0
         labels: {severity: critical}
@@ -61,7 +61,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is down; run node bridges for the reason."
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is down; run dunlin bridges for the reason."
       - alert: DunlinBridgeLosingMessages
         expr: increase(dunlin_bridge_messages_total{result=~"rejected|dropped"}[10m]) > 0
         labels: {severity: warning}
@@ -90,4 +90,4 @@ groups:
           kind!~"storage_(failing|damaged)|(link|bridge)_(down|dropped)"} > 0
         for: 2m
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $labels.kind }}; run node check --strict for details and advice."
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}; run dunlin check --strict for details and advice."

@@ -22,7 +22,7 @@ ADD_USER, CONNECT = blocks(section("guides/securing-a-cluster.md", "Connect a de
 
 def wait_for_pair(hosts):
     def is_in_sync(host):
-        backups = json.loads(host.run("node status --json"))["replicas"]["backups"]
+        backups = json.loads(host.run("dunlin status --json"))["replicas"]["backups"]
         return any(backup["in_step"] for backup in backups)
 
     until(lambda: all(map(is_in_sync, hosts)), "each host has a replica")
@@ -42,7 +42,7 @@ def expect_service(hosts, release):
     """A device that trusts the release's CA can publish at each address, and the hosts have the same settings."""
     for address in (VIRTUAL, *(host.host.address for host in hosts)):
         hosts[0].run(f"cd '{SITES / release}/gw1'\n{CONNECT.replace('10.0.0.2', address)}")
-    assert "settings" not in json.loads(hosts[0].attempt("node check --json").stdout)
+    assert "settings" not in json.loads(hosts[0].attempt("dunlin check --json").stdout)
 
 
 def follow_upgrade_notes(hosts, release):
@@ -68,7 +68,7 @@ def test_a_new_host_joins_with_the_invitation(new_host, release):
     restore(first, SITES / release / "gw1")
     first.run(ADD_USER, "PASSWORD\n")
     until(lambda: first.has_address(VIRTUAL), "the first host has the virtual address")
-    assert "The replicas are in sync." in second.run(f"node join '{SITES / release / INVITATION}'")
+    assert "The replicas are in sync." in second.run(f"dunlin join '{SITES / release / INVITATION}'")
     assert second.run("cat /etc/dunlin/uplink-password") == (SITES / release / "gw2/uplink-password").read_text()
     expect_service(hosts, release)
 
@@ -90,7 +90,7 @@ def test_the_upgrade_notes_give_a_site_of_0_5_0_the_new_certificates_and_setting
     for host in hosts:
         sample = host.run(directives + "deploy/gateway/keepalived.conf")
         assert host.run(directives + "/etc/keepalived/keepalived.conf") == sample
-    until(lambda: any(host.attempt("node switchover").returncode == 0 for host in hosts), "a switchover works")
+    until(lambda: any(host.attempt("dunlin switchover").returncode == 0 for host in hosts), "a switchover works")
     pinned = openssl("x509", "-noout", "-pubkey", text=(SITES / "0.5.0/gw1/server.pem").read_text())
     for host in hosts:
         assert yaml.safe_load(host.run("cat /etc/dunlin/dunlin.yaml")).items() >= initial_settings().items()

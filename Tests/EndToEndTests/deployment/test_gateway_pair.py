@@ -260,6 +260,6 @@ def test_one_slow_check_does_not_move_the_address(network, pair):
         start = len(owner.log())
         owner.hang_once("/usr/bin/test")
         # A ready node passes the check without the expensive command.
-        with owner.failing("/usr/local/bin/node"):
+        with owner.failing("/usr/local/bin/dunlin"):
             owner.hang_once("/bin/bash")
         assert "VRRP_Script" not in owner.log()[start:]

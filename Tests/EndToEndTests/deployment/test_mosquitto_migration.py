@@ -114,4 +114,4 @@ def test_a_gateway_migrates_from_mosquitto_after_a_dry_run(new_host, headquarter
     assert headquarters("mosquitto_sub -t config/rate -C 1") == "new\n"
     assert "already imported" in gateway.run(SWITCH)
     assert gateway.run(FILES) == before
-    assert gateway.run("node check >/dev/null; find /var/lib/dunlin ! -user dunlin") == ""
+    assert gateway.run("dunlin check >/dev/null; find /var/lib/dunlin ! -user dunlin") == ""

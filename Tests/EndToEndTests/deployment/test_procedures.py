@@ -28,12 +28,12 @@ def start_service(server, cluster, tmp_path):
 
 def wait_for_check(servers):
     until(lambda: all(server.is_whole() for server in servers), "every node has a replica")
-    until(lambda: servers[0].attempt("node check").returncode == 0, "node check passes")
+    until(lambda: servers[0].attempt("dunlin check").returncode == 0, "dunlin check passes")
 
 
 def expect_messages(server):
-    assert server.run(f"node sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30") == "queued\n"
-    assert server.run(f"node sub {LOGIN} -t plant/test -C 1 -W 30") == "retained\n"
+    assert server.run(f"dunlin sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30") == "queued\n"
+    assert server.run(f"dunlin sub {LOGIN} -t plant/test -C 1 -W 30") == "retained\n"
 
 
 @pytest.fixture
@@ -45,11 +45,11 @@ def nodes(servers, cluster, tmp_path):
     started = [start_service(server, cluster, tmp_path) for server in servers]
     wait_for_check(servers)
     servers[1].run(f"""
-        node role set all --read '#' --write '#'
-        echo secret | node user add ann --role all --iterations 4096
-        node sub {LOGIN} -i press-4 -c -t jobs -E
-        node pub {LOGIN} -t jobs -m queued
-        node pub {LOGIN} -t plant/test -m retained -r
+        dunlin role set all --read '#' --write '#'
+        echo secret | dunlin user add ann --role all --iterations 4096
+        dunlin sub {LOGIN} -i press-4 -c -t jobs -E
+        dunlin pub {LOGIN} -t jobs -m queued
+        dunlin pub {LOGIN} -t plant/test -m retained -r
     """)
     for server in servers:
         server.run(BACKUP[0].replace("$(date +%F)", "2026-11-25"))
@@ -59,9 +59,9 @@ def nodes(servers, cluster, tmp_path):
 @pytest.mark.parametrize("network", [3], indirect=True)
 def test_restoring_a_whole_cluster_undoes_deletions(servers, nodes):
     servers[0].run("".join(block for block in blocks(MAINTENANCE) if "delete" in block.lower()))
-    assert "press-4" not in servers[1].run("node clients")
-    assert "plant/test" not in servers[1].run("node retained list")
-    servers[0].run("node user delete ann")
+    assert "press-4" not in servers[1].run("dunlin clients")
+    assert "plant/test" not in servers[1].run("dunlin retained list")
+    servers[0].run("dunlin user delete ann")
     for node in nodes:
         assert node.terminate() == 0
     for server in servers:
@@ -82,7 +82,7 @@ def test_a_replaced_host_serves_the_sessions_of_the_old_one(servers, nodes, clus
     failed.host.ip("link", "set", "eth0", "up")
     # Installing the service starts it with the default settings.
     fresh = start_service(failed, cluster, tmp_path)
-    failed.run("node join -", servers[0].run("node invite"))
+    failed.run("dunlin join -", servers[0].run("dunlin invite"))
     assert fresh.terminate() == 0
     start_service(failed, cluster, tmp_path)
     wait_for_check(servers)

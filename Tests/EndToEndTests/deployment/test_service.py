@@ -20,7 +20,7 @@ machine = support.service.machine
 
 # Runs the installed program as the unit does.
 AS_SERVICE = ["setpriv", "--reuid=dunlin", "--regid=dunlin", "--init-groups"]
-AS_SERVICE += ["sh", "-c", 'shift; exec /usr/local/bin/node "$@"', "sh"]
+AS_SERVICE += ["sh", "-c", 'shift; exec /usr/local/bin/dunlin "$@"', "sh"]
 
 
 def test_the_documented_steps_create_a_service_that_can_read_files_created_by_root(machine, cluster):
@@ -41,20 +41,20 @@ def test_the_documented_steps_create_a_service_that_can_read_files_created_by_ro
     assert not re.search(r" (warning|error|critical) ", node.log()), node.log()
 
     # The node rewrites the key file.
-    machine.run(f"node key generate | node key add - --node '{control}/{node.gossip}.sock'")
+    machine.run(f"dunlin key generate | dunlin key add - --node '{control}/{node.gossip}.sock'")
     assert (
         machine.run("stat -c '%a %U' /var/lib/dunlin/cluster.keys; wc -l </var/lib/dunlin/cluster.keys")
         == "600 dunlin\n2\n"
     )
-    machine.run("node passwd /etc/dunlin/passwords bert", "x\n")
+    machine.run("dunlin passwd /etc/dunlin/passwords bert", "x\n")
     assert machine.run("stat -c '%a %U %G' /etc/dunlin/passwords") == "640 root dunlin\n"
     assert node.terminate() == 0
 
 
 def test_a_check_by_root_reports_files_that_the_service_user_cannot_read(machine):
     machine.run(documented_steps()[0])
-    machine.run("umask 077; node key generate >/etc/dunlin/cluster.keys")
-    check = "node config --check --cluster-key-file /etc/dunlin/cluster.keys"
+    machine.run("umask 077; dunlin key generate >/etc/dunlin/cluster.keys")
+    check = "dunlin config --check --cluster-key-file /etc/dunlin/cluster.keys"
     done = machine.attempt(check)
     assert done.returncode == 1
     assert "/etc/dunlin/cluster.keys cannot be used: Permission denied" in done.stderr
@@ -73,20 +73,20 @@ def test_config_shows_the_settings_of_the_service_unless_others_are_given(machin
     variables = "DUNLIN_USERS = 'true'\nDUNLIN_ZONE=hall1\nDUNLIN_CLUSTER_SECRET=a-secret-for-this-test\n"
     machine.run("cat >/etc/dunlin/dunlin.env", variables)
     drop_in = "[Service]\nEnvironment=DUNLIN_ZONE=unused DUNLIN_NAME=mine\nExecStart=\n"
-    drop_in += "ExecStart=/usr/local/bin/node \\\n  --mqtt-port 1900\n"
+    drop_in += "ExecStart=/usr/local/bin/dunlin \\\n  --mqtt-port 1900\n"
     machine.run("install -D -m 644 /dev/stdin /etc/systemd/system/dunlin.service.d/override.conf", drop_in)
     expected = {"users": "true", "data": "/var/lib/dunlin", "zone": "hall1", "name": "mine", "mqtt-port": "1900"}
-    assert expected.items() <= settings_shown(machine.attempt("node config")).items()
-    changed = settings_shown(machine.attempt("node config --service --mqtt-port 1901"))
+    assert expected.items() <= settings_shown(machine.attempt("dunlin config")).items()
+    changed = settings_shown(machine.attempt("dunlin config --service --mqtt-port 1901"))
     assert (expected | {"mqtt-port": "1901"}).items() <= changed.items()
 
-    for command in ["node config --no-service", "node config --shards 1", ".build/release/node config"]:
+    for command in ["dunlin config --no-service", "dunlin config --shards 1", ".build/release/node config"]:
         assert settings_shown(machine.attempt(command))["users"] == "false"
-    assert "add --service" in machine.attempt("DUNLIN_SHARDS=1 node config").stderr
+    assert "add --service" in machine.attempt("DUNLIN_SHARDS=1 dunlin config").stderr
     assert machine.attempt(".build/release/node config --service").returncode == 1
 
     # It must not report the defaults in place of settings that it cannot read.
-    denied = machine.attempt("setpriv --reuid=nobody --regid=nogroup --clear-groups node config")
+    denied = machine.attempt("setpriv --reuid=nobody --regid=nogroup --clear-groups dunlin config")
     assert (denied.returncode, denied.stdout) == (1, "")
     assert "cannot read /etc/dunlin/dunlin.env" in denied.stderr
 

@@ -27,10 +27,10 @@ rm -f /var/lib/mosquitto/*
 systemctl start mosquitto
 """
 WORKSHOP = """
-node init --mqtt-port 1883
-node role set all --read '#' --write '#'
-echo test | node user add test --role all
-node pub -h 127.0.0.1 -u test -P test -t plant/valve -m open -q 1 -r
+dunlin init --mqtt-port 1883
+dunlin role set all --read '#' --write '#'
+echo test | dunlin user add test --role all
+dunlin pub -h 127.0.0.1 -u test -P test -t plant/valve -m open -q 1 -r
 """
 
 
@@ -59,7 +59,7 @@ def move(host, address):
 
 def wait_until_healthy(host):
     def alerts():
-        report = json.loads(host.attempt("node check --json").stdout)
+        report = json.loads(host.attempt("dunlin check --json").stdout)
         return not report["equal"] or [alert for alert in report["alerts"] if alert["kind"] != "bridge_down"]
 
     until(lambda: not alerts(), "the pair is healthy")
@@ -71,7 +71,7 @@ def test_a_site_grows_moves_and_is_restored(new_host, network, tmp_path):
     until(lambda: devices.subscribe("-E").returncode == 0, "the historian subscribes")
     devices.publish("closed", "-t plant/valve -r")
 
-    first.run("node init --from /etc/mosquitto/mosquitto.conf --yes")
+    first.run("dunlin init --from /etc/mosquitto/mosquitto.conf --yes")
     devices.publish("one-node")
 
     first.run(ADDRESSES)
@@ -82,7 +82,7 @@ def test_a_site_grows_moves_and_is_restored(new_host, network, tmp_path):
     first.run("echo secret >hq.password\n" + UPLINK.replace("mqtts://hq.example.org", "mqtt://10.0.0.3"))
     second.run(COPY)
     devices.publish("uplink")
-    assert json.loads(second.run("node bridges --json"))["items"][0]["queued_messages"] >= 1
+    assert json.loads(second.run("dunlin bridges --json"))["items"][0]["queued_messages"] >= 1
 
     for gateway in (first, second):
         gateway.run("systemctl stop keepalived; kill -KILL $(cat /run/dunlin.service)")
@@ -124,7 +124,7 @@ def test_a_site_grows_moves_and_is_restored(new_host, network, tmp_path):
 def test_a_cloned_disk_becomes_the_second_host(new_host, network, tmp_path):
     first, devices = new_host(1), Devices(network.hosts[2])
     first.run(f"{ADDRESSES.strip()} --mqtt-port 1883")
-    first.run("node role set all --read '#' --write '#'; echo secret | node user add sensor --role all")
+    first.run("dunlin role set all --read '#' --write '#'; echo secret | dunlin user add sensor --role all")
     devices.subscribe("-E")
     devices.publish("before")
     archive = tmp_path / "card.tar"
@@ -134,7 +134,7 @@ def test_a_cloned_disk_becomes_the_second_host(new_host, network, tmp_path):
     clone = new_host(2, "clone")
     output = clone.run(f"systemctl stop dunlin; rm -r /var/lib/dunlin/*; tar -xf {archive} -C /; hostname gw1\n{COPY}")
     assert "The copy of the inviting host's data was set aside" in output and "gw1-2 has joined" in output
-    assert "is in memory" in output and "of gw1-2 is in memory" in first.run("node check")
+    assert "is in memory" in output and "of gw1-2 is in memory" in first.run("dunlin check")
     wait_until_healthy(first)
     first.destroy()
     devices.address = "10.0.0.100"
@@ -146,7 +146,7 @@ def test_a_member_with_an_outdated_key_keeps_its_data(new_host):
     first, second = new_host(1), new_host(2)
     first.run(ADDRESSES)
     second.run(COPY)
-    second.run("systemctl stop dunlin; node key generate >/var/lib/dunlin/cluster.keys; rm /etc/dunlin/ca.*")
+    second.run("systemctl stop dunlin; dunlin key generate >/var/lib/dunlin/cluster.keys; rm /etc/dunlin/ca.*")
     output = second.run(COPY)
     assert "gw2 has joined" in output and "aside" not in output
     assert second.run("stat -c %a /etc/dunlin /etc/dunlin/ca.pem /etc/dunlin/server.key") == "2751\n644\n640\n"

@@ -1,4 +1,4 @@
-"""Runs the guides for `node init`, `invite` and `join` as written, with real keepalived."""
+"""Runs the guides for `dunlin init`, `invite` and `join` as written, with real keepalived."""
 
 import json
 import shutil
@@ -67,9 +67,10 @@ def test_both_hosts_are_destroyed_in_turn_without_losing_a_message(new_host, net
     device = Device(network, tmp_path, first)
     device.run(CONNECT)
     device.subscribe("-E")
-    (old_key,) = json.loads(first.run("node key list --json"))["members"][0]["keys"]
+    (old_key,) = json.loads(first.run("dunlin key list --json"))["members"][0]["keys"]
     first.run(
-        f"node key generate >new.key; node key add - <new.key; node key use - <new.key; node key remove {old_key}"
+        f"dunlin key generate >new.key; dunlin key add - <new.key; dunlin key use - <new.key\n"
+        f"dunlin key remove {old_key}"
     )
     log = tmp_path / "acknowledged"
 
@@ -92,7 +93,7 @@ def test_both_hosts_are_destroyed_in_turn_without_losing_a_message(new_host, net
         publisher.wait()
     assert spare.has_address(VIRTUAL)
     device.run(CONNECT.replace("10.0.0.2", VIRTUAL))
-    queued = json.loads(spare.run("node queue show historian --json"))["count"]
+    queued = json.loads(spare.run("dunlin queue show historian --json"))["count"]
     assert set(log.read_text().split()) <= set(device.subscribe(f"-C {queued}").split())
 
 
@@ -119,12 +120,12 @@ def test_three_hosts_join_and_take_a_changed_setting(new_host):
     first.run(init)
     for other in others:
         other.run(join)
-    first.run("echo 'max-queued-messages: 5000' >>/etc/dunlin/dunlin.yaml; node reload")
-    assert "max-queued-messages is 5000 on gw1 and" in first.attempt("node check").stdout
+    first.run("echo 'max-queued-messages: 5000' >>/etc/dunlin/dunlin.yaml; dunlin reload")
+    assert "max-queued-messages is 5000 on gw1 and" in first.attempt("dunlin check").stdout
     assert "--force" in others[0].attempt(join).stderr
     for other in others:
         other.run(join.replace("join", "join --force"))
-    assert "settings" not in json.loads(first.attempt("node check --json").stdout)
+    assert "settings" not in json.loads(first.attempt("dunlin check --json").stdout)
 
 
 @pytest.mark.timeout(400)

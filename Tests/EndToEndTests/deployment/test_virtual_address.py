@@ -1,4 +1,4 @@
-"""A pair from `node init` watches its virtual address, passes it on, and wakes the clients of its previous holder.
+"""A pair from `dunlin init` watches its virtual address, passes it on, and wakes the clients of its previous holder.
 
 The tests share one pair. The one that destroys a gateway comes last.
 """
@@ -28,7 +28,7 @@ WITH_WILL = 0xC0 | 0x02 | 0x2C
 @pytest.fixture(scope="module")
 def shared_pair(tmp_path_factory):
     with site_pair(tmp_path_factory.mktemp("pair"), f"--failover-will-delay {WILL_DELAY}") as pair:
-        pair.gateways[0].run("node role set devices --read 'plant/#' --read '$SYS/#' --write 'plant/#'")
+        pair.gateways[0].run("dunlin role set devices --read 'plant/#' --read '$SYS/#' --write 'plant/#'")
         yield pair
 
 
@@ -44,7 +44,7 @@ def name(gateway):
 
 def health(pair):
     login = f"-h 127.0.0.1 -p {TLS_PORT} --cafile /etc/dunlin/ca.pem -u {USER} -P {PASSWORD}"
-    return json.loads(pair.gateways[0].run(f"node sub {login} -t '$SYS/cluster/health' -C 1"))
+    return json.loads(pair.gateways[0].run(f"dunlin sub {login} -t '$SYS/cluster/health' -C 1"))
 
 
 @contextlib.contextmanager
@@ -135,17 +135,17 @@ def steady_traffic(pair, label):
 def test_status_and_health_name_the_holder(pair):
     holder = name(pair.holder())
     for gateway in pair.gateways:
-        assert json.loads(gateway.run("node status --json"))["virtual_address"]["holders"] == [holder]
-    assert ["held", "by", holder] in [line.split() for line in pair.standby().run("node status").splitlines()]
+        assert json.loads(gateway.run("dunlin status --json"))["virtual_address"]["holders"] == [holder]
+    assert ["held", "by", holder] in [line.split() for line in pair.standby().run("dunlin status").splitlines()]
     expected = {"address": VIRTUAL_ADDRESS, "holders": [holder]}
     until(lambda: health(pair)["virtual_address"] == expected, "the health message names the holder")
 
 
 def test_a_switchover_duplicates_nothing(pair):
     holder, standby = pair.holder(), pair.standby()
-    assert f"run this command on {name(holder)}" in standby.attempt("node switchover").stderr
+    assert f"run this command on {name(holder)}" in standby.attempt("dunlin switchover").stderr
     with steady_traffic(pair, "switchover"):
-        report = json.loads(holder.run("node switchover --json"))
+        report = json.loads(holder.run("dunlin switchover --json"))
         assert pair.holder() is standby
     assert report["holder"] == name(standby)
     assert [client["state"] for client in report["clients"]] == ["returned"] * 5
@@ -166,7 +166,7 @@ def test_a_switchover_reports_the_clients_that_would_fail(pair):
         forgetful.subscribe("plant/once")
         until(subscribed.is_set, "it subscribes")
         sound.wait_for("subscribed")
-        done = pair.holder().attempt("node switchover --json --wait 10")
+        done = pair.holder().attempt("dunlin switchover --json --wait 10")
     states = {client["state"]: client["id"] for client in json.loads(done.stdout)["clients"]}
     assert (done.returncode, states.keys(), states["missing"]) == (1, {"returned", "not_subscribed", "missing"}, "gone")
 
@@ -174,13 +174,13 @@ def test_a_switchover_reports_the_clients_that_would_fail(pair):
 @pytest.mark.full
 def test_an_interrupted_switchover_completes(pair):
     holder, standby = pair.holder(), pair.standby()
-    command = [*holder.prefix, *holder.host.prefix, "/usr/local/bin/node", "switchover"]
+    command = [*holder.prefix, *holder.host.prefix, "/usr/local/bin/dunlin", "switchover"]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
         until(lambda: not holder.has_address(VIRTUAL_ADDRESS), "the address is released")
         process.kill()
     assert pair.holder() is standby
     pair.wait_until_healthy()
-    standby.run("node switchover")
+    standby.run("dunlin switchover")
     assert pair.holder() is holder
 
 
@@ -189,7 +189,7 @@ def test_a_missing_keepalived_is_reported(pair):
     holder, standby = pair.holder(), pair.standby()
     standby.run("systemctl stop keepalived")
     until(lambda: pair.alerts() == {("address_at_risk", name(standby))}, "the standby cannot take the address")
-    assert "keepalived is not running" in holder.attempt("node switchover").stderr
+    assert "keepalived is not running" in holder.attempt("dunlin switchover").stderr
     holder.run("systemctl stop keepalived")
     until(lambda: ("address_unavailable", "gw1") in pair.alerts(), "nobody holds the address")
     until(lambda: health(pair)["status"] == "critical", "the health message says so")
@@ -221,7 +221,7 @@ def plug(pair, number):
 
 
 def has_adopted(gateway):
-    status = json.loads(gateway.run("node status --json"))
+    status = json.loads(gateway.run("dunlin status --json"))
     return status["broker"]["clients_disconnected"] > 0 and not status["links"]["peers"]
 
 
@@ -242,6 +242,6 @@ def test_idle_devices_are_woken_after_a_power_cut_and_stay_online(pair):
                 until(lambda: has_adopted(survivor), "sessions are adopted")
             stack.enter_context(plug(pair, number))
         watcher.wait_for_payloads(["Offline"])
-        until(lambda: json.loads(survivor.run("node status --json"))["broker"]["wills_superseded"] >= 3, "wills drop")
+        until(lambda: json.loads(survivor.run("dunlin status --json"))["broker"]["wills_superseded"] >= 3, "wills drop")
         states = dict(event.words for event in watcher.reported("message"))
     assert [states[f"plant/plugs/{number}"] for number in range(4)] == ["Online"] * 3 + ["Offline"]

@@ -1,4 +1,4 @@
-"""Real client libraries with their default settings, against a pair from `node init`.
+"""Real client libraries with their default settings, against a pair from `dunlin init`.
 
 The tests share one pair. Those that need a failover come last, and share that too.
 """
@@ -162,7 +162,7 @@ def publishing_readings(clients):
 
 def wait_for_replicas(pair):
     def is_in_sync(gateway):
-        replicas = json.loads(gateway.run("node status --json"))["replicas"]["backups"]
+        replicas = json.loads(gateway.run("dunlin status --json"))["replicas"]["backups"]
         return any(replica["in_step"] for replica in replicas)
 
     until(lambda: all(map(is_in_sync, pair.gateways)), "the replicas are in sync")

@@ -1,4 +1,4 @@
-"""Real client libraries with clean sessions miss nothing on a pair from `node init` with --failover-replay."""
+"""Real client libraries with clean sessions miss nothing on a pair from `dunlin init` with --failover-replay."""
 
 import contextlib
 import json
@@ -32,7 +32,7 @@ def pair(tmp_path_factory):
 def test_a_client_of_a_hosts_own_address_is_reported(pair):
     holder = pair.holder()
     with pair.connect("virtual"), pair.connect("direct", address=holder.host.address):
-        items = json.loads(holder.run("node clients --json"))["items"]
+        items = json.loads(holder.run("dunlin clients --json"))["items"]
     assert {item["id"]: item["failover"] for item in items if item["id"] in ("virtual", "direct")} == {
         "virtual": {"cost": "none", "reasons": []},
         "direct": {"cost": "connection", "reasons": ["own_address"]},
@@ -41,7 +41,7 @@ def test_a_client_of_a_hosts_own_address_is_reported(pair):
 
 def test_every_library_gets_every_message_through_a_switchover_and_a_power_cut(pair):
     def switch_over(holder):
-        holder.run("node switchover --yes --wait 1 || true")
+        holder.run("dunlin switchover --yes --wait 1 || true")
 
     readings = numbered(40)
     with contextlib.ExitStack() as stack:

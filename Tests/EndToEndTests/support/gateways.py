@@ -61,7 +61,7 @@ class Service(Node):
 
     def command(self):
         # All simulated hosts have the same host name.
-        return [*self.prefix, "/usr/local/bin/node", "--name", self.name]
+        return [*self.prefix, "/usr/local/bin/dunlin", "--name", self.name]
 
     def start(self):
         self._gateway.run("install -d -o dunlin -g dunlin -m 700 /run/dunlin")
@@ -107,7 +107,7 @@ class Gateway(Machine):
         self.run("echo DUNLIN_CONFIG=/etc/dunlin/dunlin.yaml >>/etc/dunlin/dunlin.env")
 
     def admit_anonymous_clients(self):
-        self.run("node role set anonymous --read '#' --write '#'")
+        self.run("dunlin role set anonymous --read '#' --write '#'")
 
     def start(self):
         self.start_keepalived()
@@ -135,9 +135,9 @@ class Gateway(Machine):
 
     def is_whole(self):
         """Whether the node is ready and has an in-sync replica."""
-        if self.attempt("node status --ready").returncode != 0:
+        if self.attempt("dunlin status --ready").returncode != 0:
             return False
-        return any(backup["in_step"] for backup in json.loads(self.run("node status --json"))["replicas"]["backups"])
+        return any(backup["in_step"] for backup in json.loads(self.run("dunlin status --json"))["replicas"]["backups"])
 
     def wait_for_priority(self, priority):
         """Waits until keepalived gives the node this priority."""

@@ -19,7 +19,7 @@ DNS_NAME: str = "mqtt.example.org"
 # Nothing listens on the uplink's port.
 INIT: str = f"""
 echo 'of no use elsewhere' >/run/password
-node init --no-start --hosts 10.0.0.1,10.0.0.2 --virtual-address {VIRTUAL} --dns-name {DNS_NAME} \\
+dunlin init --no-start --hosts 10.0.0.1,10.0.0.2 --virtual-address {VIRTUAL} --dns-name {DNS_NAME} \\
     --uplink-to mqtt://127.0.0.1:1 --uplink-client-id site7 --uplink-out 'plant/#' \\
     --uplink-user site7 --uplink-password-file /run/password
 """
@@ -40,6 +40,9 @@ FILES: dict[str, str] = {
 def restore(host: SiteHost, sample: Path) -> None:
     """Installs one host's files, and starts its services."""
     script: list[str] = ["systemctl stop dunlin", "find /var/lib/dunlin -mindepth 1 -delete"]
+    if "/usr/local/bin/node" in (sample / "keepalived.conf").read_text():
+        # The upgrade notes keep the program's former name as a link.
+        script.append("ln -sf dunlin /usr/local/bin/node")
     for path, access in FILES.items():
         owner, group, mode = access.split()
         script.append(f"install -o {owner} -g {group} -m {mode} '{sample / Path(path).name}' {path}")
@@ -60,8 +63,8 @@ def write(folder: Path, target: Path) -> None:
             stack.callback(hosts[name].destroy)
             hosts[name].install()
         hosts["gw1"].run(f"{INIT}systemctl restart dunlin")
-        invitation: str = hosts["gw1"].run("node invite")
-        hosts["gw2"].run("node join --no-start -", invitation)
+        invitation: str = hosts["gw1"].run("dunlin invite")
+        hosts["gw2"].run("dunlin join --no-start -", invitation)
         for name, host in hosts.items():
             found = host.run(f"stat -c '%n %U %G %a' /etc/dunlin/* {' '.join(FILES)}").splitlines()
             assert dict(line.split(" ", 1) for line in found) == FILES, found

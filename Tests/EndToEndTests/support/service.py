@@ -42,7 +42,6 @@ class Machine:
         (self._root / "deploy").symlink_to(ROOT / "deploy")
         (folder / "upper").mkdir()
         (folder / "bin").mkdir()
-        (folder / "bin/dunlin").symlink_to("/usr/local/bin/node")
         self._systemctl = folder / "bin/systemctl"
         self._systemctl.write_text(SYSTEMCTL)
         self._systemctl.chmod(0o755)
@@ -58,7 +57,7 @@ class Machine:
     def attempt(self, script, typed=""):
         """Runs commands in the repository's root, as root."""
         path = f"{self._systemctl.parent}:/usr/local/bin:$PATH"
-        # `node config --check` tries the standard ports, which are all free in a new network namespace.
+        # `dunlin config --check` tries the standard ports, which are all free in a new network namespace.
         words = [*self.prefix, *self._network, "sh", "-eu", "-c", f'cd "{self._root}"\nPATH="{path}"\n{script}']
         return subprocess.run(
             words, input=typed, capture_output=True, text=True, timeout=self.patience, env=ENVIRONMENT

@@ -1,4 +1,4 @@
-"""Hosts for `node init` and `node join`. Only systemd and SSH are simulated."""
+"""Hosts for `dunlin init` and `dunlin join`. Only systemd and SSH are simulated."""
 
 import contextlib
 import os
@@ -36,7 +36,7 @@ start() {
         install -d -o dunlin -g dunlin -m 700 /run/dunlin /var/lib/dunlin /var/log/dunlin
         rm -f /var/log/dunlin.out
         launch env -i DUNLIN_DATA=/var/lib/dunlin $(grep -s ^DUNLIN_ /etc/dunlin/dunlin.env) \
-            setpriv --reuid=dunlin --regid=dunlin --init-groups /usr/local/bin/node
+            setpriv --reuid=dunlin --regid=dunlin --init-groups /usr/local/bin/dunlin
         until grep -qs ^ready /var/log/dunlin.out; do running || exit 1; sleep 0.1; done
         ;;
     esac

@@ -1,4 +1,4 @@
-"""A gateway pair that `node init`, `invite` and `join` have set up, and a third host for its clients."""
+"""A gateway pair that `dunlin init`, `invite` and `join` have set up, and a third host for its clients."""
 
 import contextlib
 import json
@@ -88,11 +88,11 @@ class SitePair:
         first, second = self.network.hosts[:2]
         gateway = self._install(first)
         gateway.run(
-            f"node init --hosts {first.address},{second.address} --virtual-address {VIRTUAL_ADDRESS} {init_flags}"
+            f"dunlin init --hosts {first.address},{second.address} --virtual-address {VIRTUAL_ADDRESS} {init_flags}"
         )
         self.ca.write_text(gateway.run("cat /etc/dunlin/ca.pem"))
         permissions = " ".join(f"--read '{root}/#' --write '{root}/#'" for root in ("plant", "homeassistant"))
-        gateway.run(f"node role set devices {permissions}; node user add {USER} --role devices", f"{PASSWORD}\n")
+        gateway.run(f"dunlin role set devices {permissions}; dunlin user add {USER} --role devices", f"{PASSWORD}\n")
         self.holder()
         self.join(second)
 
@@ -108,7 +108,7 @@ class SitePair:
         """Installs the second gateway, or a replacement for a destroyed one."""
         (member,) = self.gateways
         gateway = self._install(host)
-        assert "The replicas are in sync." in gateway.run(f"ssh {member.host.address} node invite | node join -")
+        assert "The replicas are in sync." in gateway.run(f"ssh {member.host.address} dunlin invite | dunlin join -")
         return gateway
 
     def holder(self) -> SiteHost:
@@ -125,11 +125,11 @@ class SitePair:
         return other
 
     def wait_until_healthy(self) -> None:
-        until(lambda: self.gateways[0].attempt("node check --strict").returncode == 0, "the pair has no alert")
+        until(lambda: self.gateways[0].attempt("dunlin check --strict").returncode == 0, "the pair has no alert")
 
     def alerts(self) -> set[tuple[str, str]]:
         """The kind and node of each active alert."""
-        report = json.loads(self.gateways[0].attempt("node check --json").stdout)
+        report = json.loads(self.gateways[0].attempt("dunlin check --json").stdout)
         return {(alert["kind"], alert["node"]) for alert in report["alerts"]}
 
     def cut_power(self, gateway: SiteHost) -> None:

@@ -12,7 +12,9 @@ import Darwin
 
 /// A `keepalived.conf` that is based on the sample, with any changes that the operator has made.
 struct KeepalivedFile {
-    private static let sampleProgram: String = "/usr/local/bin/node"
+    private static let sampleProgram: String = "/usr/local/bin/dunlin"
+    /// The program's path in the samples of releases before 0.7.0.
+    private static let formerProgram: String = "/usr/local/bin/node"
     private static let serviceCheck: String = "\"/usr/bin/test -d /run/dunlin\""
     private static let processCheck: String = "\"\(Self.sampleProgram) status\""
     private static let dropInPath: String = "/etc/systemd/system/keepalived.service.d/dunlin.conf"
@@ -44,7 +46,7 @@ struct KeepalivedFile {
     init?(_ installed: String) {
         var text = SettingsText(installed)
         guard text.line("$FLOATING=") != nil, text.line("$OTHER=") != nil else { return nil }
-        text.replace([ExternalCommand.ownPath: Self.sampleProgram])
+        for program in [ExternalCommand.ownPath, Self.formerProgram] { text.replace([program: Self.sampleProgram]) }
         if text.text.contains(Self.processCheck) { text.setLine("    script_user ", to: Account.serviceName) }
         self.content = SettingsText(text.text.replacing(Self.processCheck, with: Self.serviceCheck))
     }
