@@ -14,7 +14,7 @@ COPY scripts scripts
 COPY LICENSE /out/doc/copyright
 RUN --mount=type=cache,target=/src/.build \
     bash -c '. scripts/common.sh && build_program' \
-    && install -D --strip .build/release/node /out/node \
+    && install -D --strip .build/release/node /out/dunlin \
     && scripts/licenses .build/release/node >/out/doc/third-party-licenses \
     && scripts/dependencies .build/release/node >/out/doc/dependencies
 
@@ -23,8 +23,10 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin dunlin \
-    && install --directory --owner 10001 /var/lib/dunlin
-COPY --from=build /out/node /usr/local/bin/node
+    && install --directory --owner 10001 /var/lib/dunlin /var/lib/dunlin-cluster \
+    && ln -s dunlin /usr/local/bin/node
+COPY --from=build /out/dunlin /usr/local/bin/dunlin
+COPY --chmod=755 deploy/compose/start-node /usr/local/lib/dunlin/start-node
 COPY --from=build /out/doc /usr/share/doc/dunlin
 # A numeric ID lets an orchestrator verify that the user is not root.
 USER 10001
@@ -38,4 +40,4 @@ ENV DUNLIN_CONSOLE_BIND=0.0.0.0
 EXPOSE 1883/tcp 8883/tcp 8083/tcp 8084/tcp 7946/tcp 7946/udp 7947/tcp 7948/tcp
 # Configure the node with flags after the image name, environment variables (DUNLIN_MQTT_PORT) or a mounted --config
 # file. Mounted files must be readable by user 10001.
-ENTRYPOINT ["/usr/local/bin/node"]
+ENTRYPOINT ["/usr/local/bin/dunlin"]

@@ -1,25 +1,26 @@
 # A three-node cluster whose data survives "down" and "up". See docs/operations/installation.md#docker-compose.
 #
-#   docker build -f deploy/Dockerfile -t dunlin .
-#   (umask 077; echo "DUNLIN_CLUSTER_SECRET=$(docker run --rm dunlin key generate)" >deploy/.env)    # only once
-#   docker compose -f deploy/docker-compose.yml up -d
-#   docker compose -f deploy/docker-compose.yml exec node1 node console    # prints a login link for the web console
-#   docker compose -f deploy/docker-compose.yml up -d --scale node=2       # adds two nodes
+#   docker compose -f deploy/docker-compose.yml up -d --wait                 # add --build after updating the source
+#   docker compose -f deploy/docker-compose.yml exec node1 dunlin console    # prints a login link for the web console
+#   docker compose -f deploy/docker-compose.yml up -d --wait --scale node=2  # adds two nodes
 #
-# To require a login from MQTT clients, add DUNLIN_USERS=true to deploy/.env, run "up -d" again and create a user:
+# These optional variables can be set in the environment or in deploy/.env:
 #
-#   docker compose -f deploy/docker-compose.yml exec node1 node role set all --read '#' --write '#'
-#   docker compose -f deploy/docker-compose.yml exec node1 node user add alice --role all
+#   FIRST_USER             Requires a login from MQTT clients, and creates this user if the cluster has none.
+#   FIRST_PASSWORD         That user's initial password.
+#   FIRST_PASSWORD_FILE    A file with that password instead, readable by user 10001.
+#   DUNLIN_USERS=true      Requires a login, without creating a user.
+#   DUNLIN_CLUSTER_SECRET  Replaces the cluster key that the first start generates.
 #
-# Nodes with different secrets, or with and without one, cannot communicate. When you add or change the secret of a
-# running cluster, run "down" before "up". If you use a cluster key file, delete the DUNLIN_CLUSTER_SECRET line below.
+# Nodes with different secrets cannot communicate. When you add, change or remove the secret of a running cluster, run
+# "down" before "up". If you use your own cluster key file, delete the DUNLIN_CLUSTER_SECRET line below.
 #
 # If your running cluster has no service named node1, copy its data BEFORE you run "up" or "down" with this file:
 # docs/reference/upgrading-to-0.3.md#moving-data-into-the-named-volumes.
 #
 # To add settings, passwords, ACLs or certificates, put them in a directory named "dunlin" next to this file and enable
 # the lines that start with "#-". Mount the directory, not individual files, or the node will not see files that are
-# replaced, for example by "node passwd". The files must be readable by user 10001:
+# replaced, for example by "dunlin passwd". The files must be readable by user 10001:
 #
 #   docker run --rm -it --user 0 -v "$PWD/deploy/dunlin:/etc/dunlin" dunlin passwd /etc/dunlin/passwords alice
 #   chown -R 10001 deploy/dunlin
@@ -29,17 +30,26 @@
 
 x-common: &common
   image: dunlin
+  # The image is built with node1. Delete this line to use an image from a registry.
+  pull_policy: never
   # The name "node" resolves to every node, for joining and for clients in other containers.
   networks:
     default:
       aliases: [node]
+  # This is compose/start-node. The init process reaps its background job.
+  entrypoint: ["/usr/local/lib/dunlin/start-node"]
+  init: true
   command: ["--join", "node"]
   environment:
-    DUNLIN_CLUSTER_SECRET: "${DUNLIN_CLUSTER_SECRET:?set it in deploy/.env to the output of docker run --rm dunlin key generate}"
+    DUNLIN_CLUSTER_SECRET: "${DUNLIN_CLUSTER_SECRET:-}"
     DUNLIN_USERS: "${DUNLIN_USERS:-}"
+    FIRST_USER: "${FIRST_USER:-}"
+    FIRST_PASSWORD: "${FIRST_PASSWORD:-}"
     #- DUNLIN_CONFIG: /etc/dunlin/dunlin.yaml
+  secrets: [first-password]
   healthcheck:
-    test: ["CMD", "node", "status", "--ready"]
+    # The entrypoint creates this file when the replicas are in sync and the first user exists.
+    test: ["CMD-SHELL", "test -e /dev/shm/cluster-formed && dunlin status --ready"]
     interval: 5s
     timeout: 5s
     # Allows time to load a large data directory.
@@ -61,6 +71,7 @@ services:
       #- - "8883:8883"   # TLS
     volumes:
       - node1:/var/lib/dunlin
+      - cluster:/var/lib/dunlin-cluster
       #- - ./dunlin:/etc/dunlin:ro
 
   node2:
@@ -72,6 +83,7 @@ services:
       #- - "8884:8883"   # TLS
     volumes:
       - node2:/var/lib/dunlin
+      - cluster:/var/lib/dunlin-cluster
       #- - ./dunlin:/etc/dunlin:ro
 
   node3:
@@ -83,9 +95,10 @@ services:
       #- - "8885:8883"   # TLS
     volumes:
       - node3:/var/lib/dunlin
+      - cluster:/var/lib/dunlin-cluster
       #- - ./dunlin:/etc/dunlin:ro
 
-  # Additional nodes, started by --scale. They have no named volumes.
+  # Additional nodes, started by --scale. Their data is in anonymous volumes.
   node:
     <<: *common
     deploy:
@@ -98,9 +111,17 @@ services:
     ports:
       - "127.0.0.1:1886-1895:1883"
       #- - "8886-8895:8883"   # TLS
-    #- volumes: ["./dunlin:/etc/dunlin:ro"]
+    volumes:
+      - cluster:/var/lib/dunlin-cluster
+      #- - ./dunlin:/etc/dunlin:ro
 
 volumes:
   node1:
   node2:
   node3:
+  # Holds the generated cluster key.
+  cluster:
+
+secrets:
+  first-password:
+    file: "${FIRST_PASSWORD_FILE:-/dev/null}"

@@ -51,10 +51,11 @@ def test_a_stopping_pod_leaves_the_service_before_it_refuses_clients():
 
 
 @pytest.mark.parametrize("optional_lines", ["#- ", ""], ids=["as shipped", "with optional lines"])
-def test_every_compose_service_requires_the_secret(optional_lines):
+def test_every_compose_service_gets_the_same_secret_or_generated_key(optional_lines):
     text = (MANIFEST.parents[1] / "docker-compose.yml").read_text().replace("#- ", optional_lines)
     for service in yaml.safe_load(text)["services"].values():
-        assert service["environment"]["DUNLIN_CLUSTER_SECRET"].startswith("${DUNLIN_CLUSTER_SECRET:?")
+        assert service["environment"]["DUNLIN_CLUSTER_SECRET"] == "${DUNLIN_CLUSTER_SECRET:-}"
+        assert "cluster:/var/lib/dunlin-cluster" in service["volumes"]
         assert service["environment"]["DUNLIN_USERS"] == "${DUNLIN_USERS:-}"
 
 
@@ -63,3 +64,18 @@ def test_the_build_context_has_every_script_that_the_dockerfile_runs():
     used = set(re.findall(r"scripts/[\w.-]+", (root / "deploy/Dockerfile").read_text()))
     included = set(re.findall(r"^!(.+)$", (root / ".dockerignore").read_text(), re.MULTILINE))
     assert used and used <= included
+
+
+def test_the_build_stage_copies_every_file_that_the_sources_embed():
+    root = MANIFEST.parents[2]
+    stage = (root / "deploy/Dockerfile").read_text().partition("\nFROM debian")[0]
+    copied = set(re.findall(r"^COPY (\S+) ", stage, re.MULTILINE))
+    included = copied & set(re.findall(r"^!(.+)$", (root / ".dockerignore").read_text(), re.MULTILINE))
+    embedded = [
+        (source.parent / name).resolve()
+        for source in root.glob("Sources/**/*.c")
+        for name in re.findall(r'^#embed "(.+?)"', source.read_text(), re.MULTILINE)
+    ]
+    assert embedded
+    for file in embedded:
+        assert file.is_file() and any(file.is_relative_to(root / folder) for folder in included), file
