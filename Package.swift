@@ -249,7 +249,7 @@ let package = Package(
                 "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
                 "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol", "CDunlinGateway", x509,
-                swiftASN1, crypto, cryptoExtras,
+                swiftASN1, crypto, cryptoExtras, "DunlinClient",
             ],
             path: "Sources/node/Main",
             // This module handles settings and no messages. It is compiled last and alone, and the optimizer would take
