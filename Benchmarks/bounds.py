@@ -45,6 +45,11 @@ BOUNDS = [
         "sessions/test_deep_queues.py::test_live_traffic_continues_on_a_slow_link",
     ),
     Bound(
+        "demo.ready_seconds",
+        3,
+        "commands/test_demo.py::test_two_demos_run_side_by_side_and_ignore_inherited_settings",
+    ),
+    Bound(
         "distant_link.round_trips",
         12.5,
         "real_clients/test_client_patterns.py::test_retained_messages_cross_a_distant_link_in_few_round_trips",
