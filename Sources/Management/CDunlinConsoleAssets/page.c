@@ -71,6 +71,12 @@ static const unsigned char cluster_js[] = {
 static const unsigned char dom_js[] = {
 #embed "web/dom.js"
 };
+static const unsigned char connect_js[] = {
+#embed "web/connect.js"
+};
+static const unsigned char failovers_js[] = {
+#embed "web/failovers.js"
+};
 static const unsigned char editor_js[] = {
 #embed "web/editor.js"
 };
@@ -188,6 +194,8 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("clients.js", "text/javascript" TEXT, clients_js),
     FILE_OF("cluster.js", "text/javascript" TEXT, cluster_js),
     FILE_OF("dom.js", "text/javascript" TEXT, dom_js),
+    FILE_OF("connect.js", "text/javascript" TEXT, connect_js),
+    FILE_OF("failovers.js", "text/javascript" TEXT, failovers_js),
     FILE_OF("editor.js", "text/javascript" TEXT, editor_js),
     FILE_OF("feed.js", "text/javascript" TEXT, feed_js),
     FILE_OF("find.js", "text/javascript" TEXT, find_js),

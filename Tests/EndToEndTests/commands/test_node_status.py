@@ -225,6 +225,7 @@ def test_every_field_is_documented_and_every_documented_field_is_there(cluster, 
     missing = {f"links.peers[].{field}" for field in ("reason", "via", "incoming_via")}
     # No node has died, so none is stood in for.
     missing |= {f"replicas.stand_ins[].{field}" for field in ("owner", "sessions")}
+    missing |= {f"replicas.failovers[].{field}" for field in ("owner", "sessions", "age_seconds", "may_be_stale")}
     missing |= {f"links.outbox[].{field}" for field in ("member", "messages", "bytes", "waiting")}
     # It has no listener with TLS.
     missing |= {"node.certificate_expiry"}

@@ -53,11 +53,113 @@ def test_the_overview_shows_totals_replicas_and_a_failed_node(cluster, page, tmp
     expect(column(page, "Nodes", "Replicated to")).to_have_text(["n2 in sync", "n1 in sync"])
     second.kill()
     expect(page.get_by_role("heading", name="attention")).to_be_visible()
+    expect(page.locator(".failover")).to_have_text(
+        re.compile(r"^Failover succeeded. n1 recovered 1 session from n2 at \d\d:\d\d \(\d+ s ago\).$")
+    )
+    expect(column(page, "Nodes", "Offline")).to_have_text(["–", "1"])
+    for name in ["Connections 0 1 offline", "Subscriptions 2 ", "Queued messages 4 ", "Retained messages 3 "]:
+        expect(page.get_by_role("link", name=name)).to_be_visible()
+    expect(page.get_by_role("heading", name="Connect a client")).to_be_hidden()
     expect(page.get_by_text("The totals and the latest chart values do not include n2.")).to_be_visible()
     # New alerts move the table, so a click could miss.
     column(page, "Nodes", "Node").get_by_role("link", name="n2").press("Enter")
     expect(page.get_by_text("No data from this node")).to_be_visible()
     expect(page.locator("[data-alert^=member_]")).to_contain_text("n2")
+
+
+def test_an_empty_broker_shows_where_to_connect_until_a_client_does(node, page):
+    page.goto(address(node))
+    host, port = node.ready["mqtt"].split(":")
+    card = page.locator(".connect")
+    expect(card).to_contain_text(f"mqtt://{host}:{port}")
+    expect(card).to_contain_text(f"dunlin pub -h {host} -p {port} -t hello -m world")
+    expect(page.locator(".card h2:visible")).to_have_text(["Connect a client", "Nodes", "Activity", "Recent events"])
+    with Client(node):
+        expect(card).to_be_hidden()
+
+
+@pytest.mark.full
+@WIDE
+def test_wildcard_listeners_are_shown_with_the_virtual_address_and_each_nodes_host(node, page):
+    status = found(node, "status") | {"virtual_address": {"address": "127.0.0.9", "holders": []}}
+    hosts = {"a": "127.0.0.7", "b": "[::1]"}
+    listeners = {name: {"mqtt": "0.0.0.0:1883", "gossip": f"{host}:7946"} for name, host in hosts.items()}
+    items = [status | {"node": status["node"] | {"name": name, "listeners": listeners[name]}} for name in hosts]
+    mock(page, "nodes", items=items)
+    page.goto(address(node))
+    urls = [f"mqtt://{host}:1883" for host in ["127.0.0.9", *hosts.values()]]
+    expect(page.locator(".connect-addresses")).to_have_text(urls)
+
+
+@pytest.mark.full
+def test_an_unfinished_stale_old_or_empty_failover_is_not_called_a_success(node, page):
+    def failover(owner, **changes):
+        return {"owner": owner, "sessions": 2, "may_be_stale": False, "age_seconds": 120} | changes
+
+    completed = [
+        failover("old", age_seconds=90_000),
+        failover("drained", sessions=0),
+        failover(MARKUP, may_be_stale=True),
+    ]
+    replicas = {"backups": [], "stand_ins": [{"owner": "n7", "sessions": 3}], "failovers": completed}
+    mock(page, "nodes", items=[found(node, "status") | {"replicas": replicas}])
+    page.goto(address(node))
+    texts = ["^Failover in progress.* 3 sessions from n7", r"^Failover finished.*\(2 min ago\).* may have lacked"]
+    expect(page.locator(".failover")).to_have_text([re.compile(text) for text in texts])
+
+
+def test_the_lists_agree_with_the_totals_on_a_node_with_a_bridge(cluster, page):
+    remote = cluster.node(ports=FREE)
+    flags = ["--uplink-to", f"mqtt://{remote.host}", "--uplink-client-id", "gateway", "--uplink-out", "plant/#"]
+    gateway = cluster.node(ports=FREE, flags=flags)
+    with Client(gateway, "offline", expiry=600) as offline:
+        offline.subscribe("other", qos=1)
+    with Client(gateway, "online") as client:
+        client.subscribe("$share/workers/jobs")
+        for topic in ["plant/1", "$aws/things/1"]:
+            client.publish(topic, "1", qos=1, retain=True)
+        until(lambda: found(gateway, "status")["broker"]["retained_messages"] == 3, "the bridge's state is retained")
+        lists = {
+            "Connections 1 1 offline": "2 clients (1 connected, 1 offline)",
+            "Subscriptions 2 ": "2 subscriptions",
+            "Retained messages 3 ": "3 messages",
+        }
+        for total, summary in lists.items():
+            page.goto(address(gateway))
+            page.get_by_role("link", name=total).press("Enter")
+            expect(page.get_by_text(summary, exact=True)).to_be_visible()
+        # The bridge's state cannot be deleted.
+        expect(page.get_by_role("checkbox")).to_have_count(2)
+        page.goto(address(gateway, "clients?sort=queued"))
+        expect(page.get_by_text("2 clients (1 connected, 1 offline) and 1 bridge session")).to_be_visible()
+    assert [item["topic"] for item in found(gateway, "retained")["items"]] == ["plant/1"]
+
+
+@WIDE
+def test_the_page_stays_live_after_an_action_that_needs_a_login(node, page):
+    page.goto(address(node, f"node?name={node.name}"))
+    page.get_by_role("button", name="Drain and stop").press("Enter")
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("Log in to stop a node, or run 'dunlin drain'")
+    expect(dialog).to_contain_text("dunlin console")
+    dialog.get_by_label("User name").fill("nobody")
+    dialog.get_by_role("button", name="Log in").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("Incorrect")
+    dialog.get_by_role("button", name="Cancel").click()
+    with page.expect_response(re.compile("/api/v1/alerts")):
+        page.get_by_role("link", name="Overview").first.click()
+    expect(page.get_by_role("heading", name="Healthy")).to_be_visible()
+    expect(page.locator("#stale")).to_be_empty()
+
+
+@pytest.mark.full
+@WIDE
+def test_an_expired_login_falls_back_to_anonymous_access(node, page):
+    page.add_init_script("localStorage.setItem('dunlin-token', 'expired')")
+    page.goto(address(node))
+    expect(page.get_by_role("heading", name="Healthy")).to_be_visible()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    expect(page.get_by_role("button", name="Log out")).to_be_hidden()
 
 
 @pytest.mark.full
@@ -89,7 +191,7 @@ def test_health_is_unknown_if_a_node_cannot_report_alerts(node, page):
 def test_a_node_without_history_can_be_drained(node, page):
     page.route(re.compile("/api/v1/history"), lambda route: route.fulfill(json={}, headers={"Dunlin-Status": "502"}))
     page.goto(address(node, f"node?name={node.name}"))
-    expect(page.get_by_text(f"No totals or history are available from {node.name}.")).to_be_visible()
+    expect(page.get_by_text(f"No history is available from {node.name}.")).to_be_visible()
     expect(page.get_by_role("button", name="Drain and stop")).to_be_visible()
 
 

@@ -58,6 +58,7 @@ final class PromotedReplica: Sendable {
     /// The tasks that use the replica's event loop; nil once the replica is stopping. The loop ends with the broker,
     /// and nothing may be submitted to it afterwards.
     private let tasks = Mutex<[Task<Void, Never>]?>([])
+    private let recoveredSessions: Atomic<Int> = Atomic(0)
 
     /// - Parameters:
     ///   - replica: the replica from which the broker was created.
@@ -79,6 +80,9 @@ final class PromotedReplica: Sendable {
 
     /// How many sessions are left.
     var sessionCount: Int { self.broker.sessionCount }
+
+    /// How many clients had a session in the replica when it began to serve.
+    var recoveredSessionCount: Int { self.recoveredSessions.load(ordering: .relaxed) }
 
     /// Returns the name of a promoted replica, in a form that no member's name has by accident. The name depends on the
     /// host, because two nodes may promote replicas of the same process during a network partition. It does not change
@@ -122,7 +126,9 @@ final class PromotedReplica: Sendable {
 
     /// Publishes the wills that are due, and then hands sessions to the nodes that claim them.
     func serve() async {
-        let hasWills = await self.cluster.run { [broker] in broker.hasWills } == true
+        let (hasWills, sessions) =
+            await self.cluster.run { [broker] in (broker.hasWills, broker.clientSessionCount) } ?? (false, 0)
+        self.recoveredSessions.store(sessions, ordering: .relaxed)
         let isInSync: Bool = await self.cluster.firstSync(
             within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax
         )

@@ -172,6 +172,11 @@ extension PromotionShell {
     private func complete(_ promotedReplica: PromotedReplica) {
         let primary: NodeID = promotedReplica.notice.primary
         self.announceEnd(of: promotedReplica.notice.node, isDone: true)
+        // A detached replica, which has a derived name, only adds messages to sessions that are elsewhere already.
+        if !primary.name.isPromotedReplicaName {
+            self.completed.append((promotedReplica.notice, promotedReplica.recoveredSessionCount, self.hub.loop.now))
+            self.completed = self.completed.suffix(Self.completedMax)
+        }
         var isDeleting: Bool = false
         let delete: () -> Void = { [weak self] in
             guard let self, !self.isStopping, !exchange(&isDeleting, with: true) else { return }

@@ -78,6 +78,8 @@ final class PromotionShell {
     private static let timerInterval = TimeAmount.milliseconds(200)
     /// How many ended promoted replicas are remembered.
     static let endedMax = 100
+    /// How many completed failovers the status lists.
+    static let completedMax: Int = 10
 
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
@@ -90,6 +92,8 @@ final class PromotionShell {
     /// The promoted replicas that have ended here. They are remembered for nodes that were declared dead at the time
     /// and so were not told.
     var ended = Deque<(node: NodeID, isDone: Bool)>()
+    /// The latest failovers that were completed here, oldest first.
+    var completed: [(notice: PromotionNotice, sessions: Int, time: NIODeadline)] = []
     private var timer: AlignedTimer?
     var isStopping = false
     /// The replicas from an earlier process that must be promoted before this node serves clients.
@@ -130,6 +134,17 @@ final class PromotionShell {
                 ReplicaStatus.PromotedReplica(primary: primary.name, sessions: $0.sessionCount)
             }
         }.sorted { $0.primary < $1.primary }
+    }
+
+    var completedFailovers: [ReplicaStatus.Failover] {
+        self.completed.map { notice, sessions, time in
+            ReplicaStatus.Failover(
+                primary: notice.primary.name,
+                sessions: sessions,
+                mayBeStale: notice.mayBeStale,
+                ageSeconds: Int((self.hub.loop.now - time).nanoseconds / 1_000_000_000)
+            )
+        }
     }
 
     /// The replicas whose promotion has begun, but which serve no sessions yet.

@@ -153,6 +153,7 @@ extension ClusterService.Links {
         status.replicas =
             (self.failover.hostedReplicas?.status ?? []) + (self.failover.promotions?.loadingReplicas ?? [])
         status.promotedReplicas = self.failover.promotions?.status ?? []
+        status.failovers = self.failover.promotions?.completedFailovers ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0
         status.unsafeAcknowledgements +=

@@ -44,6 +44,17 @@ package struct ReplicaStatus: Sendable, Equatable {
         }
     }
 
+    /// A failover that this node has completed.
+    package struct Failover: Sendable, Equatable {
+        package var primary: String
+        /// The number of clients whose sessions were recovered.
+        package var sessions: Int
+        /// The replica may have lacked acknowledged changes.
+        package var mayBeStale: Bool
+        /// The time since the last session was handed over.
+        package var ageSeconds: Int
+    }
+
     /// The configured number of replicas.
     package var wanted = 0
     /// The last batch that this node has stored.
@@ -54,6 +65,8 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var lacksZones: Bool = false
     package var replicas: [HostedReplica] = []
     package var promotedReplicas: [PromotedReplica] = []
+    /// The latest failovers, oldest first.
+    package var failovers: [Failover] = []
     /// The number of messages that were acknowledged while no replica was in sync, and the total seconds without an
     /// in-sync replica.
     package var unsafeAcknowledgements: UInt64 = 0

@@ -15,12 +15,12 @@ extension Broker {
     /// Returns one page of retained messages, in topic order.
     ///
     /// - Parameters:
-    ///   - filter: a valid topic filter.
+    ///   - filter: a valid topic filter; nil for all stored messages, even if their topic begins with `$`.
     ///   - cursor: `next` of the previous page.
     ///   - bytesMax: the page ends with the message that reaches this size.
     ///   - isWanted: selects among the matching topics.
     package func retainedPage(
-        matching filter: String,
+        matching filter: String?,
         from cursor: RetainedCursor = .start,
         limit: Int,
         bytesMax: Int = .max,
@@ -30,13 +30,20 @@ extension Broker {
         var bytes: Int = 0
         var next: RetainedCursor? = cursor
         while let from = next, items.count < limit, bytes < bytesMax, !Task.isCancelled {
-            let part = self.shared.retainedMessages(
-                filter: Array(filter.utf8),
-                from: from,
-                // The size of a message is not known before it is read.
-                limit: bytesMax == .max ? limit - items.count : 1,
-                nowMilliseconds: self.shared.nowMilliseconds
-            )
+            // The size of a message is not known before it is read.
+            let count = bytesMax == .max ? limit - items.count : 1
+            let now = self.shared.nowMilliseconds
+            let part =
+                if let filter {
+                    self.shared.retainedMessages(
+                        filter: Array(filter.utf8),
+                        from: from,
+                        limit: count,
+                        nowMilliseconds: now
+                    )
+                } else {
+                    self.shared.retained.messages(from: from, limit: count, nowMilliseconds: now)
+                }
             let entries = part.entries.filter { entry in entry.withTopic { isWanted($0) } }
             bytes += entries.reduce(0) { $0 + $1.withRecord { $0.count } }
             items += entries.compactMap { entry in

@@ -161,6 +161,11 @@ package final class RetainedStore: Sendable {
         }
     }
 
+    /// All messages in topic order, including those whose topic begins with `$` and therefore does not match `#`.
+    func messages(from cursor: RetainedCursor, limit: Int, nowMilliseconds: UInt64) -> RetainedChunk<RetainedCursor> {
+        self.walk(from: cursor, limit: limit) { (.match, Self.isVisible($0, nowMilliseconds)) }
+    }
+
     /// All entries, tombstones and expired ones included, in topic order.
     package func entries(
         from cursor: RetainedCursor = .start,

@@ -73,6 +73,9 @@ extension Broker {
     /// How many messages a promoted replica has stored since its promotion. Must be read on the link loop.
     package var storedMessageCount: UInt64 { self.linkShard.journal.messageCount }
 
+    /// The number of a promoted replica's sessions, without those of bridges. Must be read on the link loop.
+    package var clientSessionCount: Int { self.linkShard.sessions.values.count { !$0.isBridge } }
+
     /// Whether a promoted replica has unpublished wills. Must be read on the link loop.
     package var hasWills: Bool {
         self.linkShard.willStore.hasOrphans || self.linkShard.sessions.values.contains { $0.delayedWill != nil }

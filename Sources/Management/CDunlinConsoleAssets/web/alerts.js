@@ -2,6 +2,7 @@
 
 import { act, ask } from "./api.js";
 import { fill, h, link } from "./dom.js";
+import { withDunlinCommands } from "./format.js";
 import { badge, card, emptyState, missingNotes, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
@@ -51,7 +52,7 @@ function targetOf({ kind, node, subject }) {
 }
 
 /** Formats the flags and commands in a text as code. */
-const withCode = (text) => text.split(/(--[a-z-]+|'node [a-z]+')/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+const withCode = (text) => withDunlinCommands(text).split(/(--[a-z-]+|'dunlin [a-z]+')/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
 
 export function alertList(alerts) {
   const row = (alert) => {

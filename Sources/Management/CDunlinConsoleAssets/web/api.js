@@ -1,5 +1,6 @@
 // Questions to the node that serves this page. It answers for the whole cluster.
 
+import { withDunlinCommands } from "./format.js";
 import { problemReporter } from "./freshness.js";
 import { words } from "./words.js";
 
@@ -23,7 +24,11 @@ function address(path, parameters) {
   return new URL(`${path}${given.length ? `?${new URLSearchParams(given)}` : ""}`, root);
 }
 
-async function send(path, { method = "GET", parameters = {}, headers = {}, body, signal } = {}) {
+/** Opens the login dialog for an action that needs a login. The page stays live, whether or not the user logs in. */
+export const offerLogin = (reason) => dispatchEvent(new CustomEvent("login-offered", { detail: reason }));
+
+async function send(path, options = {}) {
+  const { method = "GET", parameters = {}, headers = {}, body, signal } = options;
   const token = localStorage.getItem(tokenKey);
   let response;
   try {
@@ -41,10 +46,19 @@ async function send(path, { method = "GET", parameters = {}, headers = {}, body,
   const status = Number(response.headers.get("Dunlin-Status") ?? response.status);
   if (status < 300) return response;
   const problem = await response.json().catch(() => ({}));
-  // The login is over, or the node was restarted.
-  if (status === 401 && token) localStorage.removeItem(tokenKey);
-  if (status === 401) dispatchEvent(new Event("login-needed"));
-  throw new Problem(status, problem.detail ?? `HTTP ${status} ${response.statusText}`);
+  const text = problem.detail ?? `HTTP ${status} ${response.statusText}`;
+  if (status !== 401) throw new Problem(status, text);
+  const reason = withDunlinCommands(text);
+  // The login has ended, or the node was restarted. A newer login must not be discarded with it.
+  if (token && token === localStorage.getItem(tokenKey)) {
+    localStorage.removeItem(tokenKey);
+    dispatchEvent(new Event("login-ended"));
+  }
+  // Only a read that is refused without a token shows that the page cannot be refreshed.
+  if (method !== "GET") offerLogin(reason);
+  else if (token) return send(path, options);
+  else dispatchEvent(new Event("login-needed"));
+  throw new Problem(status, reason);
 }
 
 /** Reads a resource. Retries while the node is busy, and times out so that a dead connection cannot stop a poll. */

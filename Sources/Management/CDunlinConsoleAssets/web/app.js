@@ -108,7 +108,8 @@ function retryOnRecovery(retry, signal) {
 
 const login = document.getElementById("login");
 
-function showLogin() {
+/** `reason` says which action needs a login. Without it, the whole console needs one, so there is no Cancel button. */
+function showLogin(reason) {
   if (document.querySelector("dialog[open]")) return;
   const texts = words.login;
   const local = ["localhost", "127.0.0.1", "[::1]"].includes(location.hostname);
@@ -128,13 +129,19 @@ function showLogin() {
       },
     },
     h("h1", {}, texts.title),
+    reason && h("p", { class: "note info" }, reason),
     h("p", {}, texts.text),
     location.protocol === "http:" && !local && h("p", { class: "note" }, texts.open),
     h("p", {}, field(texts.user, h("input", { name: "user", autocomplete: "username", required: true }))),
     h("p", {}, field(texts.password, h("input", { name: "password", type: "password", autocomplete: "current-password" }))),
     problem,
-    h("p", {}, h("button", { class: "main" }, texts.submit)),
-    h("p", { class: "weak" }, texts.orLink, " ", h("code", {}, "node console"))
+    h(
+      "p",
+      { class: "actions" },
+      h("button", { class: "main" }, texts.submit),
+      reason && h("button", { type: "button", onclick: () => dialog.close() }, texts.cancel)
+    ),
+    h("p", { class: "weak" }, texts.orLink, " ", h("code", {}, "dunlin console"))
   );
   const dialog = h("dialog", { class: "login", onclose: () => dialog.remove() }, form);
   document.body.append(dialog);
@@ -155,10 +162,10 @@ async function begin() {
     monitor();
     open();
   } catch (error) {
-    if (error.status !== 401) {
-      fill(content, h("p", { class: "note bad" }, error.message));
-      setTimeout(begin, 2000);
-    }
+    // The user may close the login dialog.
+    if (error.status === 401) return fill(content, h("button", { onclick: () => showLogin() }, words.login.show));
+    fill(content, h("p", { class: "note bad" }, error.message));
+    setTimeout(begin, 2000);
   }
 }
 
@@ -168,7 +175,9 @@ login.addEventListener("click", async () => {
   localStorage.removeItem("dunlin-sent");
   location.reload();
 });
-addEventListener("login-needed", showLogin);
+addEventListener("login-needed", () => showLogin());
+addEventListener("login-offered", (event) => showLogin(event.detail));
+addEventListener("login-ended", () => (login.hidden = true));
 
 // MARK: Colours
 

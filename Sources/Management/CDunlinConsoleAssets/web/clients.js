@@ -3,7 +3,7 @@
 import { ask } from "./api.js";
 import { choice, field, fill, h, link } from "./dom.js";
 import { age, bytesASecond, count, plural } from "./format.js";
-import { clearLink, clientLink, liveList, nodeField, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
+import { clearLink, clientLink, isBridgeSession, liveList, nodeField, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
 import { costChoices, exposure, remedies, texts as protectionTexts } from "./protection.js";
 import { dataTable } from "./table.js";
 import { emptyState, pageHeader } from "./ui.js";
@@ -38,6 +38,8 @@ const texts = {
   noMatch: "No matching clients.",
   gone: (text) => `The client may have disconnected. Search recent events for “${text}”`,
   onePage: (rows) => `${count(rows)} on this page. “Queued” and “Sort by” rank all clients; other columns sort only this page.`,
+  byState: (connected, offline) => ` (${count(connected)} connected, ${count(offline)} offline)`,
+  bridgeSessions: ["bridge session", "bridge sessions"],
   top: `The top ${pageSize} clients.`,
 };
 
@@ -65,10 +67,27 @@ export function show(main, parameters, view) {
   const request = { [searchParameters.get(parameters.in) ?? "any"]: search, state, failover, sort, node, after, limit: pageSize };
   const footer = ({ items, next }) => {
     if (after || next) return pager(texts.onePage(items.length), { after, next, addressOf: (after) => link("clients", { ...parameters, after }) });
-    return items.length > 0 && pager(sort && items.length === pageSize ? texts.top : plural(items.length, words.clients));
+    return items.length > 0 && pager(sort && items.length === pageSize ? texts.top : summary(items));
   };
-  const list = liveList(view, sort ? 2 : 5, table, () => ask("clients", request, view.signal), footer);
+  async function load() {
+    const answer = await ask("clients", request, view.signal);
+    // Rankings include bridges, because the totals of queued messages and of traffic do.
+    return search || sort ? answer : { ...answer, items: answer.items.filter(({ id }) => !isBridgeSession(id)) };
+  }
+  const list = liveList(view, sort ? 2 : 5, table, load, footer);
   fill(main, pageHeader(texts.title, { description: texts.description }), form, list, failover === "messages" && remedies());
+}
+
+/** Counts the listed clients as Overview does. */
+function summary(items) {
+  const clients = items.filter(({ id }) => !isBridgeSession(id));
+  const connected = clients.filter(({ state }) => state === "connected").length;
+  const bridges = items.length - clients.length;
+  return [
+    plural(clients.length, words.clients),
+    connected < clients.length && texts.byState(connected, clients.length - connected),
+    bridges > 0 && ` and ${plural(bridges, texts.bridgeSessions)}`,
+  ];
 }
 
 function empty({ search, state, failover, sort, node, after }) {

@@ -1,6 +1,6 @@
 // Dialogs that change users, roles and bans.
 
-import { act } from "./api.js";
+import { act, offerLogin } from "./api.js";
 import { choice, field, h } from "./dom.js";
 import { words } from "./words.js";
 
@@ -100,8 +100,7 @@ function edit(title, fields, submit, view, isConflict = false) {
       save.focus();
       if (error.status !== 401) return;
       dialog.close();
-      view.say(error.message);
-      dispatchEvent(new Event("login-needed"));
+      offerLogin(error.message);
     }
   }
   function onclose() {

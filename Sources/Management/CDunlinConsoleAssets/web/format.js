@@ -36,6 +36,9 @@ export const clock = (time) => (time ? new Date(time).toLocaleTimeString(words.l
 
 export const plural = (number, [one, many]) => `${count(number)} ${number === 1 ? one : many}`;
 
+/** Renames the quoted commands in advice from a node, which names the program as it was started: `node` or `dunlin`. */
+export const withDunlinCommands = (advice) => advice.replace(/'node (?=[a-z][^']*')/g, "'dunlin ");
+
 /** A topic with its control characters and noncharacters written out, as in the log. */
 export const escapedTopic = (topic) => topic.replace(/[\p{Cc}\p{Noncharacter_Code_Point}]/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
 

@@ -25,12 +25,12 @@ export const texts = {
   perSecond: "per second",
   topPublishers: "Top publishers",
   offline: (number) => `${count(number)} offline ${number === 1 ? "session" : "sessions"}`,
-  allSessions: "of all sessions",
+  allSessions: "of all clients",
   waiting: "waiting or in flight",
-  perTopic: "including bridge states",
+  perTopic: "one per topic",
   empty: "Waiting for the first sample",
-  missing: (names) => `The totals and the latest chart values do not include ${names.join(", ")}.`,
-  unavailable: (name) => `No totals or history are available from ${name}.`,
+  missing: (names) => `The totals and the latest chart values do not include ${names.join(", ")}. Sessions that were taken over count on their new node.`,
+  unavailable: (name) => `No history is available from ${name}.`,
   since: (time) => `Recorded since ${time}.`,
   partial: (time) => `Some values up to ${time} do not include every node.`,
 };
@@ -46,9 +46,21 @@ function rate(value) {
   return value < 10 ? String(Number(value.toPrecision(2))) : count(value);
 }
 
-function tiles({ totals, series }, node) {
+/** Adds up the nodes' statuses. Every node has all retained messages, so those are not summed. */
+export function totalsOf(statuses) {
+  const sum = (read) => statuses.reduce((total, { broker }) => total + read(broker), 0);
+  return {
+    connections: sum((broker) => broker.clients_connected),
+    sessions: sum((broker) => broker.clients_disconnected),
+    subscriptions: sum((broker) => broker.subscriptions + broker.shared_subscriptions),
+    queued: sum((broker) => broker.queued_messages),
+    retained: Math.max(0, ...statuses.map(({ broker }) => broker.retained_messages)),
+  };
+}
+
+function tiles(totals, series, node) {
   const total = (name, detail, href) => stat(texts[name], count(totals[name]), { detail, href });
-  const latest = (label, name) => stat(label, rate(series[name].at(-1)), { detail: texts.perSecond, href: link("clients", { sort: name, node }) });
+  const latest = (label, name) => stat(label, rate(series?.[name].at(-1)), { detail: texts.perSecond, href: link("clients", { sort: name, node }) });
   return stats(
     total("connections", texts.offline(totals.sessions), link("clients", { node })),
     total("subscriptions", texts.allSessions, link("subscriptions", { node })),
@@ -59,12 +71,28 @@ function tiles({ totals, series }, node) {
   );
 }
 
-/** Returns the elements `totals` and `charts` for the cluster or one `node`, and `refresh`, which loads their data. */
+/**
+ * Returns the elements `totals` and `charts` for the cluster or one `node`. `refresh` loads the history. `showStatuses`
+ * takes the statuses from which the view draws its other numbers, so that the totals always agree with them.
+ */
 export function historyPanel(view, { node, range: initialRange, onrange }) {
   let range = initialRange === "day" ? "day" : "hour";
   const [totals, note] = [h("div"), h("p", { class: "history-note weak small" })];
   const traffic = chart(texts.messages, { empty: texts.empty, format: rate, height: 160 });
   const levels = gauges.map((name) => chart(texts[name], { empty: texts.empty, format: count, integers: true, height: 104 }));
+
+  let current, latest;
+  function drawTotals() {
+    if (!current) return;
+    const missing = latest?.nodes.map(({ name }) => words.nodeName(name)) ?? [];
+    const remark = charts.hidden ? texts.unavailable(words.nodeName(node)) : missing.length > 0 && texts.missing(missing);
+    fill(totals, tiles(current, latest?.series, node), remark && h("p", { class: "history-note weak small" }, remark));
+  }
+
+  function showStatuses(statuses) {
+    current = totalsOf(statuses);
+    drawTotals();
+  }
 
   function draw({ series, end, interval_seconds: interval, partial }) {
     const last = series.connections.length - 1;
@@ -87,16 +115,17 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
     const load = (name) => ask("history", { range: name, node }, view.signal);
     // The current rates always come from the finer series.
     const [hour, day] = await Promise.all([load("hour"), requested === "day" && load("day")]);
-    const missing = hour.nodes.map(({ name }) => words.nodeName(name));
-    fill(totals, tiles(hour, node), missing.length > 0 && h("p", { class: "history-note weak small" }, texts.missing(missing)));
+    latest = hour;
     charts.hidden = false;
+    drawTotals();
     if (requested === range) draw(day || hour);
   }
 
-  /** Replaces the totals and charts of `node` with a note. */
+  /** Replaces the charts of `node` with a note. */
   function showUnavailable() {
-    fill(totals, h("p", { class: "history-note weak small" }, texts.unavailable(words.nodeName(node))));
+    latest = undefined;
     charts.hidden = true;
+    drawTotals();
   }
 
   function choose(value) {
@@ -110,5 +139,5 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
     segmented(texts.range, [["hour", texts.hour], ["day", texts.day]], range, choose),
   ];
   const charts = card(texts.title, { actions }, h("div", { class: "history-charts" }, [traffic, ...levels].map(({ element }) => element)), note);
-  return { totals, charts, refresh, showUnavailable };
+  return { totals, charts, refresh, showStatuses, showUnavailable };
 }

@@ -15,6 +15,9 @@ const texts = {
 
 export const pageSize = 100;
 
+/** Whether the ID is that of a bridge's internal session. The totals count neither it nor its subscriptions. */
+export const isBridgeSession = (id) => id.startsWith("$bridge/") && !id.startsWith("$bridge//jobs/");
+
 export const clientLink = (id) => h("a", { href: link("client", { id }), "data-key": id }, id || '""');
 
 /** `id` is a client ID, `$bridge/NAME` or `$share/GROUP/FILTER`. */

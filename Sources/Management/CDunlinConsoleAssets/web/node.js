@@ -94,6 +94,7 @@ export function show(main, { name = "", range }, view) {
     content.hidden = !status;
     unavailable.hidden = Boolean(status);
     if (!status) return;
+    activity.showStatuses([status]);
     fill(details, showDetails(status));
     fill(replication, showReplication(status));
     fill(addresses, showAddresses(status.node, ownAlerts()));

@@ -1,19 +1,21 @@
-// The cluster's health, totals, history, nodes and bridges.
+// The cluster's health, failovers, totals, nodes, history and bridges.
 
 import { alertList, texts as alertTexts, toneOf, watchAlerts } from "./alerts.js";
 import { ask } from "./api.js";
 import { bridgeTable, texts as bridgeTexts } from "./bridges.js";
 import { linkMap, nodeRows, nodeTable, texts as clusterTexts } from "./cluster.js";
+import { connectCard } from "./connect.js";
 import { fill, h, link } from "./dom.js";
+import { failoverNotes } from "./failovers.js";
 import { clock, count, plural } from "./format.js";
-import { historyPanel } from "./history.js";
+import { historyPanel, totalsOf } from "./history.js";
 import { summaryLink } from "./protection.js";
 import { card, icon, missingNotes, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
 export const texts = {
   checking: "Checking the cluster…",
-  healthy: (nodes, clients) => `Healthy: ${nodes}, ${clients}`,
+  healthy: (nodes, clients) => `Healthy: ${nodes}, ${clients} connected`,
   attention: (number) => (number === 1 ? "1 alert needs attention" : `${count(number)} alerts need attention`),
   allAlerts: (number) => `Show all ${count(number)} alerts`,
   nodes: ["node", "nodes"],
@@ -30,13 +32,13 @@ function headline(alerts, statuses) {
   if (alerts.isCurrent && alerts.items.length > 0) return [toneOf(alerts.items), "warning", texts.attention(alerts.items.length)];
   if (alerts.isLoading || (alerts.isCurrent && !statuses)) return ["weak", "info", texts.checking];
   if (!alerts.isCurrent || alerts.nodes.length > 0 || statuses.nodes.length > 0) return ["weak", "info", alertTexts.unknown];
-  const clients = statuses.items.reduce((sum, { broker }) => sum + broker.clients_connected, 0);
+  const clients = totalsOf(statuses.items).connections;
   return ["good", "check", texts.healthy(plural(statuses.items.length, texts.nodes), plural(clients, words.clients))];
 }
 
 export function show(main, { range }, view) {
   const [heading, alertRows, missing, map, events] = [h("h2"), h("div"), h("div"), h("div"), h("div")];
-  const protection = h("div", { hidden: true });
+  const [protection, failovers, connect] = [h("div", { hidden: true }), h("div"), connectCard()];
   const activity = historyPanel(view, { range, onrange: (value) => history.replaceState(null, "", link("overview", { range: value })) });
   const [nodes, bridges] = [nodeTable(), bridgeTable()];
   const bridgeCard = card(bridgeTexts.title, { flush: true }, bridges.element);
@@ -44,11 +46,12 @@ export function show(main, { range }, view) {
   const eventCard = card(texts.events, { actions: h("a", { href: link("log") }, texts.allEvents) }, events);
   bridgeCard.hidden = mapCard.hidden = true;
   const sections = [
-    h("section", { class: "health" }, heading, alertRows, protection),
+    h("section", { class: "health" }, heading, failovers, alertRows, protection),
     missing,
+    connect.element,
     activity.totals,
-    activity.charts,
     card(clusterTexts.nodes, { flush: true }, nodes.element),
+    activity.charts,
     bridgeCard,
     h("div", { class: "dashboard-columns" }, eventCard, mapCard),
   ];
@@ -59,10 +62,14 @@ export function show(main, { range }, view) {
     const [tone, symbol, text] = headline(alerts, statuses);
     fill(heading, icon(symbol), text).className = tone;
     if (!statuses) return;
-    protection.hidden = members.length < 2;
+    // A node that is alone cannot fail over, whatever its subscribers do.
+    protection.hidden = statuses.items.length < 2;
     fill(missing, missingNotes([...new Map([...alerts.nodes, ...statuses.nodes].map((node) => [node.name, node])).values()]));
     const rows = nodeRows(statuses, members, alerts);
     nodes.update(rows);
+    activity.showStatuses(statuses.items);
+    fill(failovers, failoverNotes(rows));
+    connect.update(statuses);
     mapCard.hidden = !fill(map, linkMap(rows)).hasChildNodes();
   }
 

@@ -44,7 +44,9 @@ function columns(boxes, mayOperate, view) {
 }
 
 function listCard({ items, next }, { after, ...selection }, mayOperate, view) {
-  const boxes = new Map(items.map(({ topic }) => [topic, h("input", { type: "checkbox", "aria-label": `Select ${topic}`, onchange: showSelection })]));
+  // The broker maintains the `$SYS` topics itself.
+  const deletable = items.filter(({ topic }) => !topic.startsWith("$SYS/"));
+  const boxes = new Map(deletable.map(({ topic }) => [topic, h("input", { type: "checkbox", "aria-label": `Select ${topic}`, onchange: showSelection })]));
   const chosen = () => [...boxes.keys()].filter((topic) => boxes.get(topic).checked);
   const deleteButton = h("button", { class: "small danger", onclick: () => remove(chosen(), view) });
   const allButton = h("button", { class: "small", onclick: toggleAll });
@@ -78,7 +80,7 @@ export async function show(main, parameters, view) {
   );
   const list = h("div", {}, h("p", { class: "weak" }, words.loading));
   fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
-  const answer = await ask("retained", { ...parameters, limit: 100 }, view.signal).catch((error) => {
+  const answer = await ask("retained", { ...parameters, all: parameters.filter ? undefined : true, limit: 100 }, view.signal).catch((error) => {
     if (error.status !== 400) throw error;
     fill(list, h("p", { class: "note bad" }, error.message));
   });

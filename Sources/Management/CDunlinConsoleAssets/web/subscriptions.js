@@ -3,7 +3,7 @@
 import { ask, Problem } from "./api.js";
 import { choice, field, fill, h, link } from "./dom.js";
 import { count, duration, plural } from "./format.js";
-import { clearLink, clientLink, filterLink, liveList, nodeField, onePage, pager, pageSize, queueLink, searchField, stateBadge, toolbar } from "./listing.js";
+import { clearLink, clientLink, filterLink, isBridgeSession, liveList, nodeField, onePage, pager, pageSize, queueLink, searchField, stateBadge, toolbar } from "./listing.js";
 import { dataTable } from "./table.js";
 import { card, emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
@@ -103,7 +103,10 @@ function all({ search, node, after }, view) {
     if (after || next) return pager(onePage(items.length), { after, next, addressOf: (after) => link("subscriptions", { search, node, after }) });
     return items.length > 0 && pager(plural(items.length, texts.unit));
   };
-  const load = () => ask("subscription-list", { search, node, after, limit: pageSize }, view.signal);
+  async function load() {
+    const answer = await ask("subscription-list", { search, node, after, limit: pageSize }, view.signal);
+    return search ? answer : { ...answer, items: answer.items.filter(({ client }) => !isBridgeSession(client)) };
+  }
   return liveList(view, 5, dataTable(texts.title, columns, { empty }), load, footer);
 }
 

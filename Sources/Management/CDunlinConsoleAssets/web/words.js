@@ -69,6 +69,8 @@ export const words = {
     user: "User name",
     password: "Password",
     submit: "Log in",
+    cancel: "Cancel",
+    show: "Show the login form",
     out: "Log out",
   },
 

@@ -78,7 +78,7 @@ enum APIRoute: String, CaseIterable, Sendable {
         case .subscriptionList: ["search", "node", "limit", "after"]
         case .history: ["range", "node"]
         case .topics: ["under", "limit", "after"]
-        case .retained: ["filter", "control-characters", "limit", "after"]
+        case .retained: ["filter", "all", "control-characters", "limit", "after"]
         case .message: method == .post ? [] : ["topic"]
         case .events: ["client", "node", "limit", "after"]
         case .log: ["search", "node", "limit", "after"]

@@ -2,6 +2,7 @@ import Cluster
 import Dunlin
 import DunlinControl
 import NIOCore
+import Support
 
 /// Sends control requests to this node and its peers through one interface.
 struct ClusterRequests: Sendable {
@@ -21,10 +22,10 @@ struct ClusterRequests: Sendable {
         return requests
     }
 
-    /// The sorted names of this node and its peers.
+    /// The sorted names of this node and its peers. Promoted replicas are left out, because they serve no requests.
     func names() async -> [String] {
         let others = await self.node.cluster?.status().links.map(\.peer) ?? []
-        return ([self.node.name] + others).sorted()
+        return ([self.node.name] + others.filter { !$0.isPromotedReplicaName }).sorted()
     }
 
     /// - Parameter name: the node to ask; nil for this node.

@@ -84,9 +84,13 @@ extension ConsoleAPI {
         guard TopicFilter.isValid(filter, shared: false) else {
             throw ConsoleProblem(.badParameter, "'filter' must be a topic filter such as plant/#.")
         }
+        let wantsAll = try parameters.value("all", "true or false") { Bool($0) } ?? false
+        guard !wantsAll || parameters["filter"] == nil else {
+            throw ConsoleProblem(.badParameter, "Specify either 'filter' or 'all'.")
+        }
         let wanted = try parameters.value("control-characters", "true or false") { Bool($0) }
         let (items, next) = await self.requests.node.broker.retainedPage(
-            matching: filter,
+            matching: wantsAll ? nil : filter,
             from: try self.cursor(parameters),
             limit: try parameters.number("limit", in: Self.limits) ?? Self.limitDefault,
             where: { wanted == nil || TopicName.hasDisallowedCharacter($0) == wanted }

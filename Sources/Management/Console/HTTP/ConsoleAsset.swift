@@ -16,11 +16,8 @@ struct ConsoleAsset: Sendable {
         var index = 0
         while let file = dunlin_page_file(index)?.pointee {
             // The pointer refers to a C constant of `count` bytes, so it is always valid.
-            var bytes = Array(UnsafeRawBufferPointer(start: file.bytes, count: file.count))
+            let bytes = Array(UnsafeRawBufferPointer(start: file.bytes, count: file.count))
             let name = String(cString: file.name)
-            if name == "app.js" {
-                bytes.replace("\"node console\"".utf8, with: "\"\(ProgramName.current) console\"".utf8)
-            }
             files["/\(name)"] = ConsoleAsset(
                 type: String(cString: file.type),
                 bytes: bytes,

@@ -44,6 +44,21 @@ package struct ReplicasSection: StatusSection {
         }
     }
 
+    /// A failover that this node has completed.
+    package struct Failover: Codable, Equatable, Sendable {
+        package var primary: String
+        package var sessions: Int
+        package var mayBeStale: Bool
+        package var ageSeconds: Int
+
+        private enum CodingKeys: String, CodingKey {
+            case primary = "owner"
+            case sessions
+            case mayBeStale = "may_be_stale"
+            case ageSeconds = "age_seconds"
+        }
+    }
+
     /// The configured number of replica nodes.
     package var wanted: Int
     /// The last batch that this node has stored.
@@ -61,9 +76,11 @@ package struct ReplicasSection: StatusSection {
     package var underReplicated: UInt64?
     /// How often a session's history of acknowledged messages was truncated. Earlier releases omit it.
     package var ledgerOverflows: UInt64?
+    /// The latest failovers, oldest first; nil if there are none.
+    package var failovers: [Failover]?
 
     package enum CodingKeys: String, CodingKey {
-        case wanted, batch
+        case wanted, batch, failovers
         case replicaNodes = "backups"
         case hostedReplicas = "copies"
         case promotedReplicas = "stand_ins"
@@ -124,6 +141,15 @@ extension ReplicasSection {
             underReplicated: status.underReplicated,
             ledgerOverflows: status.ledgerOverflows
         )
+        guard !status.failovers.isEmpty else { return }
+        self.failovers = status.failovers.map {
+            Failover(
+                primary: $0.primary,
+                sessions: $0.sessions,
+                mayBeStale: $0.mayBeStale,
+                ageSeconds: $0.ageSeconds
+            )
+        }
     }
 
     /// The statistics as topics below `$SYS/broker`.
