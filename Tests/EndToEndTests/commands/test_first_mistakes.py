@@ -61,7 +61,9 @@ def test_join_with_an_address_suggests_the_flag(dunlin, arguments):
     assert f"run 'dunlin --join {arguments.split()[0]}'" in done.stderr
 
 
-@pytest.mark.parametrize("text", ["# Local\n\nlistener 1884\nallow_anonymous true\n", "pid_file /run/a\naddress b: c\n"])
+@pytest.mark.parametrize(
+    "text", ["# Local\n\nlistener 1884\nallow_anonymous true\n", "pid_file /run/a\naddress b: c\n"]
+)
 def test_a_mosquitto_file_as_settings_gets_one_error_with_a_command_that_converts_it(dunlin, tmp_path, text):
     (tmp_path / "mosquitto.conf").write_text(text)
     done = dunlin("--config mosquitto.conf")
