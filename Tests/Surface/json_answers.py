@@ -16,6 +16,7 @@ ALWAYS = "always there"
 LOCAL_RESULTS: dict[str, str] = {
     "backup": "BackupCommand.Report",
     "ban": "NodeCommandOptions.ChangeResult",
+    "demo": "DemoReport",
     "role": "NodeCommandOptions.ChangeResult",
     "switchover": "SwitchoverReport",
     "user": "NodeCommandOptions.ChangeResult",

@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import tempfile
@@ -27,7 +28,7 @@ servers = support.recipes.servers
 RECIPE = "reference/setup.md"
 
 # These blocks build the project and run this test suite, so the suite cannot run them.
-BUILD_BLOCKS = ["scripts/run\n", "scripts/test\n"]
+BUILD_BLOCKS = ["scripts/run demo\n", "scripts/test\n"]
 
 # Ends a script that hangs, before pytest's own timeout would discard its output.
 SCRIPT_TIMEOUT_SECONDS = 60
@@ -91,15 +92,27 @@ def shell(network):
 
 def test_the_readme_begins_with_scripts_that_exist():
     assert blocks((ROOT / "README.md").read_text())[:2] == BUILD_BLOCKS
-    assert all(os.access(ROOT / block.strip(), os.X_OK) for block in BUILD_BLOCKS)
+    assert all(os.access(ROOT / block.split()[0], os.X_OK) for block in BUILD_BLOCKS)
 
 
-@pytest.mark.parametrize("network", [1], indirect=True)
-def test_the_readme_delivers_a_message_across_three_nodes(shell):
+@pytest.mark.parametrize("network", [2], indirect=True)
+def test_the_readme_delivers_a_message_across_two_hosts(network, shell):
+    for host in network.hosts:
+        host.ip("address", "flush", "dev", "eth0")
+        host.ip("address", "add", f"10.0.0.{host.number}/24", "dev", "eth0")
     text = (ROOT / "README.md").read_text()
-    output = shell.run("".join(block for block in blocks(text) if block not in BUILD_BLOCKS))
-    assert len(re.findall(r"^ready ", output, re.MULTILINE)) == 3, output
-    assert_documented_output(text, output)
+    start, exchange = (block.strip() for block in blocks(text) if block not in BUILD_BLOCKS)
+    # Both hosts have the same host name and file system here.
+    script = f"""
+        DUNLIN_NAME=second {start} &
+        second=$!
+        DUNLIN_NAME=first DUNLIN_CONTROL_SOCKET=off {shlex.join(network.hosts[0].prefix)} {start} &
+        until dunlin members | grep -q '^first '; do sleep 0.1; done
+        {exchange}
+        kill -KILL $! $second
+        wait
+    """
+    assert_documented_output(text, shell.run(script, PATH=f"{shell.folder}/.build:{ENVIRONMENT['PATH']}"))
 
 
 @pytest.mark.parametrize("network", [1], indirect=True)
