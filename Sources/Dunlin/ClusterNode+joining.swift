@@ -6,6 +6,7 @@ import Logging
 import NIOCore
 import ServiceLifecycle
 import Support
+import Synchronization
 
 /// A node joins the cluster before it serves clients.
 extension ClusterNode {
@@ -41,6 +42,14 @@ extension ClusterNode {
             "no previously known member responds; retrying for one hour",
             metadata: ["members": "\(names.joined(separator: ", "))"]
         )
+    }
+
+    /// Whether the node is still starting, or is alone although it has a seed other than itself.
+    func isJoining() async -> Bool {
+        guard self.state.withLock(\.isServing) else { return true }
+        guard let gossip = self.gossip, !self.configuration.join.isEmpty else { return false }
+        if await gossip.members().contains(where: { !$0.isLocal && $0.isReachable }) { return false }
+        return await gossip.isLoneSeed() != true
     }
 
     /// Waits to be contacted if this node's only seed is itself. The node may be replacing the seed of a running

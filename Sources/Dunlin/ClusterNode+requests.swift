@@ -84,8 +84,7 @@ extension ClusterNode {
                 healthScore: score,
                 members: await gossip.members()
             )
-            let durable = await status.cluster?.absentDurableMembers() ?? []
-            response.add(await AbsentMembers(gossip: gossip, cluster: status.cluster), durable: durable)
+            response.add(await AbsentMembers(gossip: gossip, cluster: status.cluster))
             return response
         }
         router.add(BridgesRequest.self) { _ in BridgesRequest.Response(items: await status.bridges()) }
@@ -98,10 +97,13 @@ extension ClusterNode {
         let check: (@Sendable () async throws -> CheckRequest.Response)? = self.consistencyCheck
         router.add(AlertsRequest.self) { try await monitor.respond($0, on: status, check: check) }
         router.add(CheckRequest.self) { [weak self] request in
+            // This is read first, so that a node that joins during the comparison does not pass it as a lone node.
+            let isJoining: Bool? = await self?.isJoining() == true ? true : nil
             if status.gossip == nil, request.standalone == true {
                 let alerts: [Alert] = try await monitor.respond(AlertsRequest(), on: status, check: nil).items
                 var response = CheckRequest.Response(standalone: try await status.respond(), alerts: alerts)
                 response.warnings = await MediumRequest.warnings(of: status)
+                response.isJoining = isJoining
                 return response
             }
             guard status.gossip != nil else { throw ControlFailure.isAlone }
@@ -112,6 +114,7 @@ extension ClusterNode {
             var response: CheckRequest.Response = try await check()
             response.settings = await differences
             response.warnings = await warnings
+            response.isJoining = isJoining
             monitor.invalidateCheck()
             response.alerts = try await monitor.respond(AlertsRequest(), on: status) { [response] in response }.items
             return response

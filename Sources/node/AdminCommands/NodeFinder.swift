@@ -61,7 +61,7 @@ package struct NodeFinder {
         let list = found.map { "  \($0.identity.line)\n" }.joined() + failures.map { "  \($0)\n" }.joined()
         if matches.count > 1 {
             let what = self.wanted.map { "match '\($0)'" } ?? "are running on this host"
-            throw ControlFailure("several nodes \(what); choose one with --node NAME:\n\(list)")
+            throw ControlFailure("several nodes \(what); choose one with --node NAME:\n\(list)", isPermanent: true)
         }
         if let wanted = self.wanted, !found.isEmpty || !failures.isEmpty {
             throw ControlFailure(

@@ -147,8 +147,8 @@ def test_every_field_and_kind_is_documented(cluster):
     assert answer["settings"] == ["queue-full is drop-newest on first and reject on second"]
     page = section("reference/admin-commands.md", "Check")
     of_one = ["kind", "node", "other", "message", "table", "other_table"]
-    # The nodes agree, and have no data directory to warn of.
-    absent = {"warnings", *(f"differences[].{field}" for field in of_one)}
+    # The nodes have joined and agree, and have no data directory to warn of.
+    absent = {"joining", "warnings", *(f"differences[].{field}" for field in of_one)}
     assert names(page, "field") == fields(answer, "differences") | absent
     source = (ROOT / "Sources/Management/Control/Check/CheckRequest.swift").read_text()
     cases = re.search(r"enum Kind[^\n]*\n([^}]+)", source)[1]

@@ -59,10 +59,14 @@ package struct CheckRequest: ControlRequest {
         package var settings: [String]?
         /// Warnings about the file systems of the data directories. They do not affect `isEqual`.
         package var warnings: [String]?
+        /// True while the node does not accept clients yet, or has not found the nodes that it was told to join.
+        /// Otherwise nil. It does not affect `isEqual`.
+        package var isJoining: Bool?
 
         package enum CodingKeys: String, CodingKey {
             case node
             case isEqual = "equal"
+            case isJoining = "joining"
             case members, links, tables, retained
             case retainedMessages = "retained_messages"
             case differences, alerts, settings, warnings

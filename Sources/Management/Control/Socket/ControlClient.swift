@@ -79,7 +79,8 @@ package struct ControlClient {
         case ENOENT, ECONNREFUSED: return ControlFailure("no node is running at \(self.path)")
         case EACCES, EPERM, EPIPE, ECONNRESET:
             return ControlFailure(
-                "permission denied for the node at \(self.path); run this command as the node's user or as root"
+                "permission denied for the node at \(self.path); run this command as the node's user or as root",
+                isPermanent: error.number == EACCES
             )
         default: return ControlFailure("cannot contact the node at \(self.path): \(error)")
         }

@@ -84,8 +84,11 @@ extension ControlRequest {
 /// Why a request failed. The client shows this text unchanged.
 package struct ControlFailure: Error, CustomStringConvertible {
     package var description: String
+    /// Whether the user must change the command, so that waiting and repeating it would be useless.
+    package var isPermanent: Bool
 
-    package init(_ description: String) {
+    package init(_ description: String, isPermanent: Bool = false) {
         self.description = description
+        self.isPermanent = isPermanent
     }
 }
