@@ -41,6 +41,9 @@ class Node:
         self._node = options.node
         if data:
             self._command += ["--data", str(directory / self.name)]
+        elif not {"--data", "--replicas", "--config"} & set(flags):
+            # Otherwise the nodes that join would replicate in memory, and the first node would not.
+            self._command += ["--replicas", "0"]
         self._command += flags
         self._log = directory / f"{self.name}.log"
         self.start(seeds)

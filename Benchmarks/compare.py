@@ -149,7 +149,7 @@ def start_dunlin(options, cell, directory, executable=None):
             sys.exit(f"{executable} does not start: {(directory / f'n{number}.log').read_text()}")
         processes.append(process)
         hosts.append(ready[cell.listener])
-        seed = ["--join", ready.get("gossip", "")]
+        seed = ["--join", ready.get("gossip", ""), "--replicas", "0"]
     return Brokers(processes, hosts)
 
 

@@ -125,7 +125,7 @@ def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> I
         command += ["--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "0", "--link-port", "0"]
         # Under callgrind a node is slow enough to be declared dead by the default profile.
         command += ["--gossip-profile", "wan", "--control-socket", f"{folder}/control", *scenario.flags]
-        command += ["--data", f"{folder}/data"] if scenario.is_persistent else []
+        command += ["--data", f"{folder}/data"] if scenario.is_persistent else ["--replicas", "0"]
         command += ["--join", peers[0].addresses["gossip"]] if peers else []
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=ENVIRONMENT) as process:
             try:

@@ -31,7 +31,7 @@ class Node:
             "--control-socket", self._control, "--sys-interval", "0",
         ]
         command += ["--gossip-port", "0", "--link-port", "0"] if gossip else ["--gossip-port", "off", "--link-port", "off"]
-        command += ["--join", join] if join else []
+        command += ["--join", join, "--replicas", "0"] if join else []
         began = time.monotonic()
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         words = dict(word.split("=", 1) for word in self._process.stdout.readline().split()[1:])

@@ -236,8 +236,8 @@
 
 # Replication ---------------------------------------------------------------------------------------------------------
 
-# Number of nodes that replicate this node's sessions, 0 to 3. Use the same value on every node. Default: 1 if data is
-# set, otherwise 0.
+# Number of nodes that replicate this node's sessions, 0 to 3. Use the same value on every node. Default: 1 if data or
+# join is set, otherwise 0.
 #replicas: 0
 
 # How to handle messages while no replica is in sync: degrade (acknowledge them anyway), wait or reject.

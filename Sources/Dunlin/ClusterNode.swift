@@ -163,7 +163,9 @@ public final class ClusterNode: Service {
                 cluster?.onDataRetired { fatalErrorLatch.fail(Self.retireData(in: path)) }
             }
             if bindsListeners { try await broker.bindListeners() }
+            let notice = FirstPeerNotice(configuration, authenticatesClients: broker.authenticatesClients)
             let gossip = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
+                notice.onMembership(event)
                 if let change = ClusterMemberEvent(event) { memberFeed.notify(change) }
                 if case .nameConflict(let name, let holder, _, localIsRefused: true) = event {
                     fatalErrorLatch.fail(.nameTaken(name, holder: holder))

@@ -25,7 +25,17 @@ extension ClusterNodeConfiguration {
         if case .directory(let path) = self.broker.storage { path } else { nil }
     }
 
-    var replicaCount: Int { self.replicas ?? (self.dataPath != nil && self.hasLinks ? 1 : 0) }
+    var replicaCount: Int { self.replicas ?? self.defaultReplicaCount }
+
+    /// A node with neither a data directory nor seeds is usually alone, so it does not pay for storage in memory.
+    private var defaultReplicaCount: Int {
+        guard self.hasLinks else { return 0 }
+        switch self.broker.storage {
+        case .directory: return 1
+        case .none: return self.join.isEmpty ? 0 : 1
+        case .custom: return 0
+        }
+    }
 
     /// Whether another node may have adopted the stored sessions. If so, they are loaded only after the peers have been
     /// asked.

@@ -56,7 +56,8 @@ public struct ClusterNodeConfiguration: Sendable {
 
     /// The number of other nodes that replicate this node's sessions, from 0 to 3.
     ///
-    /// Defaults to `nil`: one if this node and a peer have data directories, and otherwise none.
+    /// Defaults to `nil`: one if the node has a data directory or `join` is not empty, from the time that a peer can
+    /// hold it. Otherwise, and with custom storage, none.
     public var replicas: Int?
     /// The behavior while no replica is in sync. Defaults to `.degrade`.
     public var withoutReplica = WithoutReplica.degrade

@@ -42,6 +42,15 @@ struct ReplicaOptionsTests {
         #expect(problems == ["--without-replica: 'stop' is not valid; expected degrade, wait or reject"])
     }
 
+    @Test("a node that joins has one replica by default, unless it has replicas 0 or custom storage")
+    func joining() throws {
+        var node = try NodeOptions.parse(["--join", "10.0.0.2"]).configuration
+        #expect(node.replicaCount == 1 && node.replicaConfiguration.isAutomatic)
+        node.broker.storage = .custom(MemoryStorage())
+        #expect(node.replicaCount == 0)
+        #expect(try NodeOptions.parse(["--join", "10.0.0.2", "--replicas", "0"]).configuration.replicaCount == 0)
+    }
+
     @Test("replication without a data directory uses memory storage, which the status does not show")
     func memory() throws {
         let node = try NodeOptions.parse(["--replicas", "1"]).configuration

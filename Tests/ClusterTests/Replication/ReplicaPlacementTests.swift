@@ -184,15 +184,16 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "automatic replication starts only when another member may have a data directory"
+        "a node with a data directory starts automatic replication only when another member has one"
     )
     func automatic() {
+        let placement = ReplicaPlacement(primary: .init(name: "primary"), count: 1)
         let fitting = ReplicaPlacement.Member(name: "a")
         let diskless = ReplicaPlacement.Member(name: "b", hasReplicas: false, hasStorage: false)
-        #expect(!ReplicaPlacement.allowsReplication([]) && !ReplicaPlacement.allowsReplication([diskless]))
-        #expect(ReplicaPlacement.allowsReplication([fitting, diskless]))
+        #expect(!placement.allowsReplication([]) && !placement.allowsReplication([diskless]))
+        #expect(placement.allowsReplication([fitting, diskless]))
         #expect(
-            ReplicaPlacement.allowsReplication([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)])
+            placement.allowsReplication([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)])
         )
     }
 

@@ -32,7 +32,7 @@ class Site:
 
 @pytest.fixture
 def sites(request, cluster, network, tmp_path):
-    """Nodes that are all linked with each other; with a key, where the parameter says so."""
+    """Nodes without replicas that are all linked with each other; with a key, where the parameter says so."""
     flags = []
     if getattr(request, "param", None) == "keys":
         keys = Keys(tmp_path / "cluster.keys")
@@ -40,7 +40,7 @@ def sites(request, cluster, network, tmp_path):
         flags = keys.flags
     for host in network.hosts:
         join = [cluster.nodes[0]] if cluster.nodes else []
-        cluster.node(address=host.address, prefix=host.prefix, join=join, flags=flags)
+        cluster.node(address=host.address, prefix=host.prefix, join=join, flags=[*flags, "--replicas", "0"])
     wait_for_links(*cluster.nodes)
     return [Site(node, host) for node, host in zip(cluster.nodes, network.hosts)]
 

@@ -150,7 +150,7 @@ def test_a_node_that_lacks_its_replica_serves_clients_and_every_node_reports_it(
         publish(publisher, 1)
     expect_messages(first, 1)
     # A node without replication hosts no replicas for other nodes.
-    second = cluster.node(join=[first])
+    second = cluster.node(join=[first], flags=["--replicas", "0"])
     wait_for_links(first, second)
     assert "replicas" not in status(second)
     for node in (first, second):

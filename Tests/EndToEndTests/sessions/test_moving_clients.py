@@ -66,7 +66,7 @@ def test_each_node_is_restarted_in_turn_and_no_message_is_lost_or_doubled(cluste
     # They keep nothing on disk: a session is at another node before its own ends.
     nodes = []
     for _ in range(3):
-        nodes.append(cluster.node(join=nodes[:1], flags=["--drain-time", "1"]))
+        nodes.append(cluster.node(join=nodes[:1], flags=["--drain-time", "1", "--replicas", "0"]))
     wait_for_links(*nodes)
     journey = Journey(nodes, seed)
 

@@ -60,7 +60,7 @@ def start(cluster, hosts, directory=None):
     nodes = []
     for number, host in enumerate(hosts):
         place = {"address": host.address, "prefix": host.prefix} if host else {}
-        flags = ["--data", str(directory / f"data{number}"), "--replicas", "0"] if directory else []
+        flags = ["--replicas", "0", *(["--data", str(directory / f"data{number}")] if directory else [])]
         nodes.append(cluster.node(join=nodes[:1], flags=flags, **place))
     for node in nodes:
         node.join = nodes

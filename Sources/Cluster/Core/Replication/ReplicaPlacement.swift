@@ -152,10 +152,13 @@ package struct ReplicaPlacement: Sendable {
         self.better = nil
     }
 
-    /// Whether a node with a data directory can begin automatic replication.
-    package static func allowsReplication(_ members: [Member]) -> Bool {
-        members.contains { $0.hasReplicas && $0.hasStorage && $0.isLinked }
+    /// Whether the primary can begin automatic replication.
+    package func allowsReplication(_ members: [Member]) -> Bool {
+        members.contains { self.canHold($0) && $0.isLinked }
     }
+
+    /// Whether any member that is not stopping could hold a replica.
+    package func hasCandidate(among members: [Member]) -> Bool { members.contains(where: self.fits) }
 
     /// Whether the same number of replicas could span more zones than the replicas on the named members do.
     package func couldSpanMoreZones(than names: [String]) -> Bool {

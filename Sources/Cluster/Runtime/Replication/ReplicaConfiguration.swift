@@ -58,6 +58,16 @@ extension ReplicaConfiguration {
         self.count == 1 && !self.hasStorage && self.zone == nil && self.withoutReplica == .degrade
     }
 
+    /// Whether the node replicates only because it joins a cluster. Lacking a replica is then a fault only while another
+    /// member could hold one.
+    var isOptional: Bool { self.isAutomatic && !self.hasStorage }
+
+    /// Whether a member with these gossip tags replicates in the same way, and so can hold this node's replica.
+    package func canBeHeld(byMemberWith tags: [String: String]) -> Bool {
+        guard self.count > 0, tags[Self.countTag] != nil else { return false }
+        return tags[Self.storageTag] == nil ? !self.hasStorage : !self.isOptional
+    }
+
     /// The gossip tags that announce this configuration to the other members.
     package var tags: [String: String] {
         guard self.count > 0 else { return [:] }

@@ -75,7 +75,7 @@ extension PeerRequests {
             peers: peers
         )
         report.wallMilliseconds = self.hub.host.clocks.wall
-        report.lacksReplica = self.failover.lacksReplicaNode()
+        report.lacksReplica = self.failover.missingReplicas > 0 && self.failover.lacksReplicaNode()
         report.lacksZones = self.failover.replication()?.lacksZones ?? false
         report.missingReplicas = UInt64(clamping: self.failover.missingReplicas)
         report.unsafeBacklog = UInt64(clamping: self.failover.unsafeBacklogMessages)

@@ -92,8 +92,8 @@ struct NodeOptions: ParsableArguments {
         effectiveDefaults["console-port"] = self.consolePort.defaultValueDescription
         effectiveDefaults["console-bind"] = self.consoleHost
         effectiveDefaults["console-anonymous"] = self.consoleAnonymous.rawValue
-        effectiveDefaults["replicas"] =
-            self.storage.data != nil && self.addresses.gossipPort != .off && self.addresses.linkPort != .off ? "1" : "0"
+        let hasLinks: Bool = self.addresses.gossipPort != .off && self.addresses.linkPort != .off
+        effectiveDefaults["replicas"] = hasLinks && (self.storage.data != nil || !self.cluster.join.isEmpty) ? "1" : "0"
         return effectiveDefaults
     }
 }

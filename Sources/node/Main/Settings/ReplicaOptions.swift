@@ -13,7 +13,7 @@ struct ReplicaOptions: OptionsWithTraits {
 
     @Option(
         help: ArgumentHelp(
-            "Number of nodes that replicate this node's sessions, 0 to 3. (default: 1 with --data, otherwise 0)",
+            "Number of nodes that replicate this node's sessions, 0 to 3. (default: 1 with --data or --join, otherwise 0)",
             valueName: "count"
         ),
         transform: Number.count(0...3)
@@ -84,7 +84,7 @@ struct ReplicaOptions: OptionsWithTraits {
     ///
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
-        guard !given.contains("replicas"), !given.contains("data") else { return [] }
+        guard given.isDisjoint(with: ["replicas", "data", "join"]) else { return [] }
         return ["without-replica", "zone"].filter(given.contains).map {
             "\($0) has no effect without replication: set replicas or data too"
         }

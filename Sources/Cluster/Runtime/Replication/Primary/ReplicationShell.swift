@@ -31,6 +31,9 @@ final class ReplicationShell {
     /// Makes the storage writer check for a requested page.
     private let wakeStorage: () -> Void
     private let wanted: Int
+    private let isOptional: Bool
+    /// Whether two members with data directories have been present at once, which makes both of them replicate.
+    private var hasSeenDurablePair: Bool = false
     private let withoutReplica: WithoutReplica
     private var replicaSet: ReplicaSet
     private var links: [String: ReplicationLink] = [:]
@@ -75,6 +78,7 @@ final class ReplicationShell {
         self.gate = gate
         self.wakeStorage = wakeStorage
         self.wanted = configuration.count
+        self.isOptional = configuration.isOptional
         self.withoutReplica = configuration.withoutReplica
         self.primary = ReplicaPlacement.Member(
             name: hub.configuration.name,
@@ -162,7 +166,7 @@ final class ReplicationShell {
         guard !self.isStopping else { return }
         self.tags = self.tags.filter { self.hub.peers[$0.key] != nil || self.hub.absentPeers[$0.key] != nil }
         self.beginIfDue()
-        let members = self.presentMembers
+        let members = self.presentMembers()
         guard self.hasBegun, members != self.members else { return }
         self.members = members
         self.execute(self.replicaSet.onMembers(members, now: self.hub.loop.now))
@@ -172,16 +176,25 @@ final class ReplicationShell {
     /// because until then this node would not make clients wait for the sessions of a member that dies.
     func beginIfDue() {
         guard !self.hasBegun, !self.isStopping else { return }
-        if ReplicaPlacement.allowsReplication(self.presentMembers)
+        if self.placement.allowsReplication(self.presentMembers())
             || self.failover.hostedReplicas?.stores.isEmpty == false
         {
             self.begin()
         }
     }
 
-    private var presentMembers: [ReplicaPlacement.Member] {
-        self.hub.peers.values.map { ReplicaPlacement.Member($0, tags: self.tags[$0.name] ?? [:]) }
+    private var placement: ReplicaPlacement { ReplicaPlacement(primary: self.primary, count: self.wanted) }
+
+    /// An optional replica is not placed on a cluster's only node with a data directory. Holding it would make that
+    /// node begin to replicate, and report for ever that it has no replica.
+    private func presentMembers() -> [ReplicaPlacement.Member] {
+        var members = self.hub.peers.values.map { ReplicaPlacement.Member($0, tags: self.tags[$0.name] ?? [:]) }
             .sorted { $0.name < $1.name }
+        guard self.isOptional, !self.hasSeenDurablePair else { return members }
+        let durable = members.indices.filter { members[$0].hasReplicas && members[$0].hasStorage }
+        self.hasSeenDurablePair = durable.count > 1
+        if durable.count == 1 { members[durable[0]].hasReplicas = false }
+        return members
     }
 
     private func onTime() {
@@ -328,7 +341,8 @@ final class ReplicationShell {
     var status: ReplicaStatus? {
         guard self.hasBegun else { return nil }
         var status = ReplicaStatus()
-        status.wanted = self.wanted
+        let isExcused = self.isOptional && !self.placement.hasCandidate(among: self.presentMembers())
+        status.wanted = isExcused ? 0 : self.wanted
         status.batch = self.lastBatch
         status.replicaNodes = self.replicaSet.replicas.map { name, phase, batch in
             ReplicaStatus.ReplicaNode(name: name, isInSync: phase == .inSync, batch: batch)
