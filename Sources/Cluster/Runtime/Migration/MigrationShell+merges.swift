@@ -36,6 +36,18 @@ extension MigrationShell {
         }
     }
 
+    private func logMerge(of session: HeldSession, with peer: String) {
+        // Every session has a provisional copy after a network partition, so merging one is routine.
+        let suppressed = session.isProvisional ? nil : self.mergeLines.takeLine(self.loop.now)
+        var metadata: Logger.Metadata = ["client": "\(session.clientID.logged)", "peer": "\(peer.nodeDisplayName)"]
+        if let suppressed, suppressed > 0 { metadata["unsaid"] = "\(suppressed)" }
+        self.logger.log(
+            level: suppressed == nil ? .debug : .notice,
+            "client has sessions on two nodes; merging them",
+            metadata: metadata
+        )
+    }
+
     /// Makes the node with the newer of a client's two sessions claim the older one.
     ///
     /// - Parameter since: the time of the first attempt, if this is a retry.
@@ -51,12 +63,7 @@ extension MigrationShell {
         } done: { merge in
             switch merge {
             case .claim(let claim):
-                bound.value.logger.log(
-                    // Every session has a provisional copy after a network partition.
-                    level: session.isProvisional ? .debug : .notice,
-                    "client has sessions on two nodes; merging them",
-                    metadata: ["client": "\(session.clientID.logged)", "peer": "\(peer.nodeDisplayName)"]
-                )
+                bound.value.logMerge(of: session, with: peer)
                 bound.value.merge(claim, peer)
             case .older(let own): bound.value.hub.send(control: MigrationMessage.owned([own]).encode(), to: peer)
             case .later:

@@ -44,6 +44,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         stepsPerRound: 32
     )
     var pagingLog: PagingLog
+    /// Limits the log lines about merges, because a returning node may have a copy of every session.
+    var mergeLines: WindowedRateLimit = WindowedRateLimit(limit: 3, in: .seconds(10))
     private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MigrationKey: ArrivingSession] = [:]
     /// The parts of the backlogs that sources are forwarding.

@@ -21,7 +21,7 @@ protocol PeerLifecycle: AnyObject {
     /// Called before the link to the peer is opened.
     func didAddPeer(_ node: NodeID)
 
-    /// The peer has accepted this node's link. Only the hello has been sent on it.
+    /// The peer has accepted this node's link. No messages have been sent on it yet.
     func onLinkUp(_ name: String)
 
     /// The link has begun sending, and the observer has been notified of it.

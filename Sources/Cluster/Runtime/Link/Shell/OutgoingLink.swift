@@ -191,8 +191,10 @@ package final class OutgoingLink: LinkInitiator {
         guard self.channel != nil else { return }
         self.hub.failureCounts.count(error.code)
         let level: Logger.Level = [.closedByPeer, .refused, .version].contains(error.code) ? .info : .warning
+        // A refused link is retried several times a second, for as long as the member is alive.
+        let isRepeatedRefusal = error.code == .refused && self.failure == "\(error)"
         self.hub.logger.log(
-            level: level,
+            level: isRepeatedRefusal ? .debug : level,
             "closing link",
             metadata: ["peer": "\(self.name.nodeDisplayName)", "reason": "\(error)"]
         )
@@ -289,6 +291,9 @@ package final class OutgoingLink: LinkInitiator {
             ),
             recordBytesMax: self.sender.limits.recordBytesMax
         )
+        // Any callback may send messages once `self.feed` is set, and the peer accepts none before the position frame.
+        try output.send(.position(nextSequence: next))
+        try feed.sendClocks()
         self.feed = feed
         self.hub.lifecycle?.onLinkUp(self.name)
         self.tableAcknowledged = response.tableSequence
@@ -298,8 +303,6 @@ package final class OutgoingLink: LinkInitiator {
         ]
         if let via = self.via { metadata["via"] = "\(via)" }
         self.hub.logger.info("link up", metadata: metadata)
-        try feed.send(.position(nextSequence: next))
-        try feed.sendClocks()
         self.collect()
         self.drain()
         self.onHeartbeat(now: self.hub.loop.now)
