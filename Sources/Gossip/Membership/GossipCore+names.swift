@@ -87,7 +87,12 @@ extension GossipCore {
             self.isAllowed(address)
         else { return false }
         let rival = EarlierStart(entry)
-        guard let epoch = rival.bootEpoch, epoch != self.previousRun?.bootEpoch else { return false }
+        guard let epoch = rival.bootEpoch else { return false }
+        if let previous = self.previousRun, previous.bootEpoch == epoch {
+            // The process that this node replaced may only have been unreachable. If a peer lists it with a higher
+            // incarnation, it may have taken the name back while this node was unresponsive.
+            guard isFromPeer, rival.incarnation > previous.incarnation else { return false }
+        }
         if isFromPeer { self.disowningPeers.insert(sender.node) }
         let listed = Set(live.filter { !self.hasSameName($0) }.map(\.node))
         let isSameCluster = sender.node != self.name && self.activePeerNames.allSatisfy(listed.contains)

@@ -76,4 +76,23 @@ struct ReplacedMachineTests {
         var loser = old.core
         #expect(loser.setTags(["draining": "1"], now: simulation.now) == [])
     }
+
+    @Test(
+        "if a replaced machine returns while its replacement is stalled, only the one that the cluster knows keeps running",
+        arguments: 1...3 as ClosedRange<UInt64>,
+        [4, 15] as [Int64]
+    )
+    func stalledReplacement(seed: UInt64, stall: Int64) {
+        let simulation = Simulation(seed: seed)
+        simulation.settledCluster(3)
+        let old = simulation.nodes[2]
+        simulation.pause(old, for: .seconds(30))
+        simulation.run(atMost: .seconds(15))
+        let new = simulation.add("n3", at: 13, seeds: ["n1"], epoch: 2)
+        simulation.run(atMost: .seconds(14))
+        simulation.pause(new, for: .seconds(stall))
+        simulation.run(atMost: .seconds(90))
+        let running = [old, new].filter { $0.core.phase == .running }.map(\.core.bootEpoch)
+        for node in simulation.nodes[..<2] { #expect(running == [node.core.peers["n3"]?.bootEpoch]) }
+    }
 }
