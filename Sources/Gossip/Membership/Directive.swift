@@ -27,6 +27,7 @@ enum Notice: Equatable, Sendable {
     /// A seed keeps failing to respond. `isPersistent` is false while the seed may still be starting.
     case seedUnresponsive(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)
     case seedResponded(seed: Int)
+    case seedMisaddressed(MisaddressedSeed)
     case respondsOnlyToStreams(name: String, address: String)
     case incompatible(from: String)
     case addressRefused(name: String, address: String)

@@ -110,6 +110,7 @@ extension GossipCore {
         var peer = claim
         peer.intentTime = known.intentTime
         peer.roundTrip = known.roundTrip
+        if known.address == peer.address { peer.addressCheck = known.addressCheck }
         if known.state == .alive { peer.since = known.since }
         self.store(peer)
         self.broadcastAlive(peer)

@@ -130,6 +130,7 @@ extension GossipCore {
 
     private mutating func conclude(_ sequence: UInt32, _ peer: Peer) {
         guard let probe = self.probes.removeValue(forKey: sequence) else { return }
+        self.noteProbe(of: peer, isReachable: probe.hasStreamAck)
         if probe.hasStreamAck {
             self.notice(.respondsOnlyToStreams(name: peer.name, address: peer.address.description))
             return

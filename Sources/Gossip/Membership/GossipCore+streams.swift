@@ -61,6 +61,7 @@ extension GossipCore {
         case (_, .success(.pushPull(let response))):
             self.statistics.exchanges += 1
             self.merge(response)
+            if case .join(let address, _?) = purpose { self.checkAddress(ofSender: response, reachedAt: address) }
             self.onExchange(purpose)
         case (_, .success(.error(let text))): self.onExchangeFailed(purpose, .refused(text))
         case (_, .success): self.onExchangeFailed(purpose, .refused("unexpected response"))

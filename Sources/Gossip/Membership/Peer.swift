@@ -2,6 +2,16 @@ internal import NIOCore
 
 /// The core's record of another member.
 struct Peer: Sendable {
+    /// What this node has learnt about whether it can reach the member's advertised address.
+    enum AddressCheck: Equatable, Sendable {
+        case untested
+        /// A probe has failed, and none has ever succeeded.
+        case failed
+        /// After that failure, the member responded as a seed at this other address.
+        case respondsElsewhere(NodeAddress)
+        case reachable
+    }
+
     let name: String
     var address: NodeAddress
     var state: MemberState
@@ -17,6 +27,7 @@ struct Peer: Sendable {
     var roundTrip: TimeAmount?
     /// Whether the member was declared dead on external evidence, rather than after a suspicion.
     var isProvenDead = false
+    var addressCheck: AddressCheck = .untested
 
     private(set) var tags: [String: String] = [:]
     private(set) var bootEpoch: UInt64?
@@ -39,6 +50,7 @@ struct Peer: Sendable {
 
     /// Records the round-trip time of a direct ping. It is smoothed as in TCP, so that one slow ack has little effect.
     mutating func tookRoundTrip(_ time: TimeAmount) {
+        self.addressCheck = .reachable
         let last = self.roundTrip ?? time
         self.roundTrip = .nanoseconds(last.nanoseconds + (time.nanoseconds - last.nanoseconds) / 8)
     }

@@ -134,6 +134,11 @@ package final class GossipNode: Sendable {
         await self.onLoop { shell in shell.core?.unreachedSeeds.map(shell.describe(seed:)) ?? [] } ?? []
     }
 
+    /// The seeds that respond, but not at the addresses that they advertise.
+    package func misaddressedSeeds() async -> [MisaddressedSeed] {
+        await self.onLoop { shell in shell.core?.misaddressedSeeds ?? [] } ?? []
+    }
+
     /// Whether this node is alone and has no seed but itself; nil until its seeds have been tried.
     package func isLoneSeed() async -> Bool? {
         await self.onLoop { shell in shell.core?.activeCount == 0 ? shell.core?.isOwnOnlySeed : false } ?? false

@@ -48,9 +48,20 @@ extension GossipShell {
             )
         case .seedResponded(let index):
             self.logger.info("joined through seed", metadata: ["seed": "\(self.describe(seed: index))"])
+        case .seedMisaddressed(let seed):
+            self.logger.error(
+                """
+                seed advertises an address that this node cannot reach; restart the seed with an --advertise address \
+                that all nodes can reach, such as \(seed.reachedAt)
+                """,
+                metadata: ["name": "\(seed.name)", "address": "\(seed.advertised)"]
+            )
         case .respondsOnlyToStreams(let name, let address):
             self.logger.warning(
-                "member responds over TCP but not UDP; check that the UDP gossip port is open",
+                """
+                member responds over TCP but not UDP; check that the UDP gossip port is open, and that the member can \
+                reach this node's --advertise address
+                """,
                 metadata: ["name": "\(name)", "address": "\(address)"]
             )
         case .incompatible(let name):
@@ -106,6 +117,7 @@ extension GossipShell {
         switch notice {
         // The core already rate-limits these notices.
         case .seedFailed, .seedUnresponsive, .seedResponded: return true
+        case .seedMisaddressed: kind = "seedMisaddressed"
         case .respondsOnlyToStreams: kind = "answersOnlyStreams"
         case .incompatible: kind = "incompatible"
         case .addressRefused: kind = "addressRefused"

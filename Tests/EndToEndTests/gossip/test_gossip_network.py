@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from support.control_socket import query
 from support.dunlin import PATIENCE, until
 from support.keys import Keys, new_key
 from support.serf import SerfAgent
@@ -98,6 +99,27 @@ def test_a_host_with_public_addresses_only_advertises_one_and_says_what_it_takes
     node = cluster.node(address="0.0.0.0", prefix=host.prefix)
     assert node.ready["gossip"].startswith("203.0.113.5:")
     node.wait_for_log("address=203.0.113.5:.*other nodes ignore it without a cluster key; set --cluster-key-file")
+
+
+@pytest.mark.parametrize("network", [2], indirect=True)
+def test_a_seed_that_advertises_its_other_network_is_reported_with_the_right_address(cluster, network):
+    first, second = network.hosts
+    first.ip("addr", "flush", "dev", "eth0")
+    for address in "10.9.9.9", first.address:
+        first.ip("addr", "add", f"{address}/24", "dev", "eth0")
+    seed = cluster.node(address="0.0.0.0", prefix=first.prefix)
+    assert seed.ready["gossip"].startswith("10.9.9.9:")
+    node = cluster.node(address="0.0.0.0", prefix=second.prefix, join=[f"{first.address}:{seed.ports['gossip']}"])
+    node.wait_for_log(f"address=10.9.9.9:.*restart the seed with an --advertise .* such as {first.address}")
+
+    def advice():
+        return [item["advice"] for item in query(node, "alerts")["items"] if item["kind"] == "seed_unreachable"]
+
+    until(lambda: any(f"--advertise {first.address}" in text for text in advice()), "an alert names the address")
+    assert seed.terminate() == 0
+    seed.flags += ["--advertise", first.address]
+    seed.start()
+    until(lambda: not advice(), "the alert ends once the advice is followed")
 
 
 @pytest.mark.parametrize("network", [1], indirect=True)

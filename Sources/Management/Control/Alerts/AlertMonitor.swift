@@ -36,6 +36,7 @@ package final class AlertMonitor: Sendable {
         condition.absent = await AbsentMembers(gossip: node.gossip, cluster: node.cluster)
         condition.suspect = members.filter { $0.state == .suspect && $0.tags["role"] == "dunlin" }.map { $0.name }
         condition.unreachedSeeds = await node.gossip?.unreachedSeeds() ?? []
+        condition.misaddressedSeeds = await node.gossip?.misaddressedSeeds() ?? []
         if status.storage == nil {
             condition.lacksStorage = await node.cluster?.peerStorage().values.contains(true) == true
         }

@@ -1,5 +1,6 @@
 import Cluster
 import DunlinClusterCore
+import Gossip
 import LocalBroker
 import Support
 
@@ -15,6 +16,7 @@ struct NodeCondition: Sendable {
     var absent: AbsentMembers = AbsentMembers()
     var suspect: [String] = []
     var unreachedSeeds: [String] = []
+    var misaddressedSeeds: [MisaddressedSeed] = []
     /// A peer has a data directory, and this node has none.
     var lacksStorage: Bool = false
     var losses = LossRecords()
@@ -82,6 +84,15 @@ struct NodeCondition: Sendable {
                 "Start the other nodes, or correct --join. Check that the gossip port is open for TCP and UDP."
             )
         }
+        for seed in self.misaddressedSeeds {
+            report(
+                .seedUnreachable,
+                .warning,
+                seed.name,
+                "Node \(self.name) reaches \(seed.name) at \(seed.reachedAt), but not at its advertised address \(seed.advertised).",
+                Self.advice(for: seed)
+            )
+        }
         if self.status.node.acceptsClients == false {
             report(
                 .notAccepting,
@@ -113,6 +124,10 @@ struct NodeCondition: Sendable {
             "Node \(self.name) \(state).",
             "Look for clients with long queues, or give the node more memory and raise --memory-mark."
         )
+    }
+
+    private static func advice(for seed: MisaddressedSeed) -> String {
+        "Restart \(seed.name) with an address that all nodes can reach, such as '--advertise \(seed.reachedAt)'."
     }
 
     private func checkAccess(_ report: Report) {
@@ -218,7 +233,10 @@ struct NodeCondition: Sendable {
                 .warning,
                 budget,
                 "Node \(self.name) has reached the limit of the \(budget) that it keeps for absent nodes.",
-                "Bring the absent nodes back soon. If one has stopped running, remove it with '\(ProgramName.current) forget'."
+                """
+                Bring the absent nodes back soon, or remove them with '\(ProgramName.current) forget'. \
+                '\(ProgramName.current) members' lists them, including those that were replaced.
+                """
             )
         }
         for part in self.status.links?.outbox ?? [] where part.waiting && part.messages > 0 {
@@ -282,7 +300,8 @@ struct NodeCondition: Sendable {
                 .critical,
                 peer.name,
                 "Node \(self.name) has no link to \(other)\(reason).",
-                "Check that the link port is reachable, and that keys and certificates match."
+                self.misaddressedSeeds.first { $0.name == peer.name }.map(Self.advice)
+                    ?? "Check that the link port is reachable at its --advertise address, and that keys and certificates match."
             )
         } else if peer.state == .connected, !peer.inSync, isSettled {
             report(
