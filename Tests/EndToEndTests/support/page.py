@@ -12,6 +12,8 @@ from support.console import FREE
 from support.dunlin import BINARY, PATIENCE, ROOT, require, until
 from support.tiers import full_only
 
+expect.set_options(timeout=PATIENCE * 1000)
+
 CHROMIUM = shutil.which("chromium")
 FILES = ROOT / "Sources/Management/CDunlinConsoleAssets/web"
 # Text that would run a script or change the page if it were interpreted as HTML.

@@ -8,14 +8,11 @@ from playwright.sync_api import expect
 import support.page
 from support.api import around, found
 from support.console import FREE, ask
-from support.dunlin import BINARY, PATIENCE, Client, unique, until
+from support.dunlin import BINARY, Client, unique, until
 from support.mqtt5 import Endpoint, Peer
 from support.page import FILES, MARKUP, NARROW, WIDE, address
 
 pair, browser, page = support.page.pair, support.page.browser, support.page.page
-
-
-expect.set_options(timeout=PATIENCE * 1000)
 
 
 def test_all_console_files_are_embedded_in_the_binary_and_small(pair):
