@@ -35,6 +35,22 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
+    @Test("a member that left gracefully loses its replacement when that node leaves, but not when it merely fails")
+    func lostReplacement() {
+        var register = Self.register("left", "failed", "second", "third")
+        register.onLeft("left")
+        register.onReplaced("left", by: "second")
+        register.onReplaced("failed", by: "third")
+        func affected(present: Set<String> = []) -> [String] {
+            register.absences(awaited: [], failovers: FailoverCore(), isPresent: present.contains)
+                .filter(\.hasLostReplacement).map(\.name)
+        }
+        #expect(affected().isEmpty)
+        for name in ["second", "third"] { register.onLeft(name) }
+        #expect(affected() == ["left"])
+        #expect(affected(present: ["second"]).isEmpty)
+    }
+
     @Test("a failed member's sessions are no longer reported as missing once another node has adopted them all")
     func interruptedFailover() {
         let member = NodeID(name: "a", epoch: 5)

@@ -116,6 +116,24 @@ def test_a_replaced_member_stays_replaced_after_restarts(add, joins_first):
     assert by_name(nodes[0])[old.name]["replaced_by"] == nodes[-1].name
 
 
+def test_members_that_replace_each_other_and_leave_are_all_reported_until_forgotten(add):
+    first, names = add(), []
+    for _ in range(2):
+        extra = add()
+        wait_for_copies([first, extra])
+        expect_alerts([first])
+        assert extra.terminate() == 0
+        names.append(extra.name)
+
+    def stopped():
+        return {node for kind, node in alerts(first) if kind == "member_stopped"}
+
+    while names:
+        until(lambda: stopped() == set(names), f"the alerts name {names}")
+        assert forget(first, names.pop()).returncode == 0
+    until(lambda: not stopped(), "no stopped member remains")
+
+
 def test_missing_sessions_are_reported_until_their_member_is_forgotten(add):
     first, dead = add(*UNREPLICATED), add(*UNREPLICATED)
     leave_session(dead, "valve", "commands")

@@ -16,6 +16,9 @@ package struct MemberAbsence: Hashable, Sendable {
     package var sessions: Sessions
     /// The node that has replaced the member. It is set only if the member's sessions are recovered.
     package var replacedBy: String?
+    /// The member has left gracefully and was replaced, but its replacement has since left, or been replaced or
+    /// forgotten.
+    package var hasLostReplacement: Bool = false
     /// For a former data directory, the name of its member.
     package var directoryMember: String?
 
@@ -42,6 +45,9 @@ extension MemberRegister {
                     isAdopted || promoted.contains(name) || failovers.isRecovered(process) ? .unconfirmed : .missing
             } else {
                 absence.replacedBy = self.entries[name]?.replacedBy
+                if absence.hasLeft, let replacement = absence.replacedBy, !isPresent(replacement) {
+                    absence.hasLostReplacement = self.entries[replacement].map(\.isGone) ?? false
+                }
             }
             return absence
         }

@@ -42,6 +42,9 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         package var isAdopted: Bool = false
         package var replacedBy: String?
 
+        /// Whether the member has left, or has been replaced or forgotten.
+        var isGone: Bool { self.hasLeft || self.isForgotten || self.replacedBy != nil }
+
         fileprivate func merged(with other: Entry) -> Entry {
             let (own, theirs) = ((self.generation, self.epoch), (other.generation, other.epoch))
             guard own == theirs else { return own > theirs ? self : other }

@@ -9,6 +9,9 @@ package struct AbsentMembers: Sendable {
     /// Sorted by name.
     private(set) var all: [MemberAbsence] = []
 
+    /// The members with a data directory, for which this node keeps deletions and ended sessions.
+    private(set) var durable: Set<String> = []
+
     init() {}
 
     package init(gossip: GossipNode?, cluster: ClusterService?) async {
@@ -26,6 +29,7 @@ package struct AbsentMembers: Sendable {
         for index in all.indices where stopped.contains(all[index].name) { all[index].hasLeft = true }
         let running = Set(members.filter { $0.isReachable || $0.isLocal }.map(\.name))
         self.all = all.filter { !running.contains($0.name) }.sorted { $0.name < $1.name }
+        self.durable = await cluster?.absentDurableMembers() ?? []
     }
 
     private var unreplaced: [MemberAbsence] { self.all.filter { $0.replacedBy == nil && $0.directoryMember == nil } }
@@ -33,8 +37,14 @@ package struct AbsentMembers: Sendable {
     /// The members that have failed and are not replaced.
     package var dead: [String] { self.unreplaced.filter { !$0.hasLeft }.map(\.name) }
 
+    /// The replaced members that need the operator's attention again. Each costs storage until it is forgotten, so a
+    /// series of nodes that replace each other must not accumulate unnoticed.
+    private var accumulated: [MemberAbsence] {
+        self.all.filter { $0.hasLostReplacement && self.durable.contains($0.name) }
+    }
+
     var alerts: [Alert] {
-        self.unreplaced.map { $0.hasLeft ? Alert.stopped($0.name) : Alert.dead($0.name) }
+        (self.unreplaced + self.accumulated).map { $0.hasLeft ? Alert.stopped($0.name) : Alert.dead($0.name) }
             + self.all.filter { $0.sessions == .missing }.map(Alert.sessionsMissing)
     }
 

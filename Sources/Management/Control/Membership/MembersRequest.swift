@@ -53,13 +53,11 @@ extension MembersRequest.Response {
         self.members = members.map(MembersRequest.Entry.init)
     }
 
-    /// Adds the recorded members that gossip no longer lists.
-    ///
-    /// - Parameter durable: the members for which data is kept. They are listed even if they are replaced.
-    package mutating func add(_ absent: AbsentMembers, durable: Set<String>) {
+    /// Adds the recorded members that gossip no longer lists. A replaced member is added only if data is kept for it.
+    package mutating func add(_ absent: AbsentMembers) {
         for absence in absent.all {
             if !self.members.contains(where: { $0.name == absence.name }),
-                absence.replacedBy == nil || durable.contains(absence.name)
+                absence.replacedBy == nil || absent.durable.contains(absence.name)
             {
                 let state = absence.hasLeft ? "left" : "dead"
                 self.members.append(
