@@ -47,7 +47,8 @@ def test_a_session_is_resumed_on_another_node_with_all_that_waits_for_it(cluster
 
 
 def test_what_is_in_flight_at_qos_2_goes_on_where_it_stood(cluster):
-    first, second = cluster.grow(2)
+    # With replication, PUBREL waits for storage, and the retransmitted PUBLISH can overtake it.
+    first, second = cluster.grow(2, ["--replicas", "0"])
     topic, name, inbound = unique("flight"), unique("flier"), unique("inbound")
     with Client(second) as watcher:
         watcher.subscribe(inbound, 2)
@@ -159,7 +160,9 @@ def test_a_session_with_storage_survives_its_move(cluster, tmp_path):
 
 
 def test_a_client_that_moves_all_the_time_loses_nothing(cluster):
-    nodes = cluster.grow(3)
+    # Each connection has a new paho client, which lacks the messages that its predecessor holds until their PUBREL.
+    # With replication, PUBREL waits for storage, and can therefore go to the next connection.
+    nodes = cluster.grow(3, ["--replicas", "0"])
     topic, name = unique("restless"), unique("nomad")
     mover = Client(nodes[0], name, clean=False, expiry=300)
     mover.subscribe(topic + "/#", 2)

@@ -18,10 +18,10 @@ class Cluster:
         self.nodes.append(node)
         return node.start()
 
-    def grow(self, count):
-        """Nodes that all join the first one."""
-        first = self.node()
-        return [first] + [self.node(join=[first]) for _ in range(count - 1)]
+    def grow(self, count, flags=()):
+        """Nodes that all join the first one. By default, only those that join have replication."""
+        first = self.node(flags=flags)
+        return [first] + [self.node(join=[first], flags=flags) for _ in range(count - 1)]
 
     def stop(self):
         for node in self.nodes:
