@@ -51,6 +51,8 @@ final class VirtualNode: @unchecked Sendable {
     private var earlierProcesses: [Process] = []
     private(set) var epoch: UInt64 = 0
     private var promotedReplicaCount = 0
+    /// The loop of the replica that this node has promoted last.
+    private(set) weak var promotedReplicaLoop: VirtualLoop?
 
     final class Process {
         let epoch: UInt64
@@ -308,6 +310,7 @@ final class VirtualNode: @unchecked Sendable {
     /// Each promoted replica has its own port.
     func promotedReplicaTransport(_ loop: VirtualLoop) throws -> VirtualTransport {
         self.promotedReplicaCount += 1
+        self.promotedReplicaLoop = loop
         let address = try VirtualNetwork.address(ofNode: self.host, port: 20_000 + self.promotedReplicaCount)
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }

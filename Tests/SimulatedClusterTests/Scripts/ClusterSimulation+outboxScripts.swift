@@ -159,13 +159,7 @@ extension ClusterSimulation {
         if self.seed % 3 != 0 { self.join(host, subscribing: ["t/1"]) }
         for client in self.clients { self.keepOffline(client) }
         self.waitForReplicas()
-        self.end(roles.primary, notifiesPeers: true)
-        var promotions: PromotionShell? { host.process?.failover.promotions }
-        self.wait("the promotion begins", stepMilliseconds: 0.005) { promotions?.promoted.isEmpty == false }
-        guard let primary = promotions?.promoted.keys.first else { return }
-        // A task that does nothing takes the place of a slow adoption.
-        promotions?.promoted[primary]?.handoff = Task {}
-        self.wait("the replica is promoted") { host.process?.failover.promotedReplicas.isEmpty == false }
+        guard let primary = self.killAndDelayAdoption(roles) else { return }
         self.startAndWait(roles.primary)
         self.wait("the host has a replica") { self.replicaNode(of: host) === roles.primary }
         self.runUntilViolation(milliseconds: 1_000)
@@ -183,11 +177,31 @@ extension ClusterSimulation {
         self.healPartition()
         if !isKilled {
             self.runFor(0...2_000)
-            promotions?.promoted[primary]?.handoff = nil
-            self.time.onAllLoops { promotions?.adopt(primary) }
+            self.resumeAdoption(of: primary, roles)
         }
         for node in isKilled ? [host, roles.third] : [roles.third] { self.switchOn(node) }
         self.waitForRecovery()
+    }
+
+    /// Kills the primary, and keeps its sessions in the promoted replica until `resumeAdoption` is called.
+    ///
+    /// - Returns: the killed process; nil after a violation.
+    func killAndDelayAdoption(_ roles: Roles) -> NodeID? {
+        self.end(roles.primary, notifiesPeers: true)
+        let failover = roles.replicaNode.process?.failover
+        let promotions = failover?.promotions
+        self.wait("the promotion begins", stepMilliseconds: 0.005) { promotions?.promoted.isEmpty == false }
+        guard let primary = promotions?.promoted.keys.first else { return nil }
+        // A task that does nothing takes the place of a slow adoption.
+        promotions?.promoted[primary]?.handoff = Task {}
+        self.wait("the replica is promoted") { failover?.promotedReplicas.isEmpty == false }
+        return primary
+    }
+
+    func resumeAdoption(of primary: NodeID, _ roles: Roles) {
+        let promotions = roles.replicaNode.process?.failover.promotions
+        promotions?.promoted[primary]?.handoff = nil
+        self.time.onAllLoops { promotions?.adopt(primary) }
     }
 
     func joinBeforeDetection(_ roles: Roles) {
@@ -227,7 +241,7 @@ extension ClusterSimulation {
         node.process?.failover.outbox?.queue.segments.reduce(0) { $0 + $1.count } ?? 0
     }
 
-    private func sendAndWait(_ count: Int, on topic: String = "t/0", by publisher: VirtualClient) {
+    func sendAndWait(_ count: Int, on topic: String = "t/0", by publisher: VirtualClient) {
         self.send(count, on: topic, by: publisher)
         self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
     }

@@ -234,6 +234,10 @@ extension ClusterSimulation {
         /// A node joins and accepts messages after a member has failed, but before any node has declared the member
         /// dead.
         case joinBeforeDetection
+        /// A node starts while the subscription table of a promoted replica, whose primary has restarted, is delayed.
+        case startBesidePromotion
+        /// As `startBesidePromotion`, but the node learns of the promoted replica while it waits for stored routes.
+        case promotionFoundAtStartup
 
         /// Whether the script simulates several minutes, which needs the optimized build.
         var isLong: Bool {
@@ -261,6 +265,7 @@ extension ClusterSimulation {
                 true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
+            case .startBesidePromotion, .promotionFoundAtStartup: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
@@ -317,6 +322,7 @@ extension ClusterSimulation {
                 .unannouncedConnection:
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
+            case .startBesidePromotion, .promotionFoundAtStartup: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,

@@ -93,6 +93,8 @@ extension ClusterSimulation {
         case .rollbackWithoutStorage: self.rollBackAfterDelivery(roles)
         case .outageDuringAdoption: self.loseHostDuringAdoption(roles)
         case .joinBeforeDetection: self.joinBeforeDetection(roles)
+        case .startBesidePromotion: self.startBesidePromotedReplica(roles)
+        case .promotionFoundAtStartup: self.findPromotedReplicaDuringStartup(roles)
         case .unreplicatedMigration: self.dieAfterMigration(roles, partitionedFrom: replicaNode)
         case .unconfirmedMigration: self.dieAfterMigration(roles, partitionedFrom: third)
         case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteUnseen(roles, script)

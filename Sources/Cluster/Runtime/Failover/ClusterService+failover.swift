@@ -12,9 +12,13 @@ extension ClusterService {
         if !self.replicaTags.isEmpty {
             await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
         }
+        // This node may learn of further promoted replicas while it waits for its peers' stored routes. It does not
+        // wait a second time for those that it already knows.
+        let overdue: Set<NodeID> = await self.run { self.state.value.failover.promotedReplicasWithoutTables } ?? []
         await self.wait(atMost: timeout) { links in
             links.failover.outbox?.routeExchange.request(forAllIn: links.failover.members.register)
-            return links.hub.isStartAbandoned || links.failover.outbox?.routeExchange.isWaiting != true
+            let hasTables: Bool = links.failover.promotedReplicasWithoutTables.isSubset(of: overdue)
+            return links.hub.isStartAbandoned || (hasTables && links.failover.outbox?.routeExchange.isWaiting != true)
         }
         await self.run {
             self.state.value.failover.members.onServing()

@@ -258,16 +258,21 @@ final class FailoverCoordinator {
         let reachesOwnSessions: Bool = self.promotedReplicas.allSatisfy {
             $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isComplete == true
         }
-        // Check `isTableCurrent`, because a table that has not begun to arrive also counts as complete, and there are
-        // no stored routes to a promoted replica.
-        let hasPromotedTables: Bool = self.promotedReplicas.values.allSatisfy { (known: KnownPromotion) -> Bool in
-            guard !known.isOver, let peer: LinkPeer = hub.peers[known.notice.node.name] else { return true }
-            return peer.incoming?.isTableCurrent == true
-        }
-        return hasHeardAll && reachesOwnSessions && hasPromotedTables
+        return hasHeardAll && reachesOwnSessions && self.promotedReplicasWithoutTables.isEmpty
             && self.core.knowsReplicatedSessions {
                 $0 == hub.configuration.name || hub.peers[$0]?.table.isComplete == true
             }
+    }
+
+    /// The promoted replicas that are peers, but whose subscription tables have not arrived. There are no stored routes
+    /// to a promoted replica, so its sessions may miss messages until then.
+    var promotedReplicasWithoutTables: Set<NodeID> {
+        let nodes: [NodeID] = self.promotedReplicas.values.filter { !$0.isOver }.map(\.notice.node)
+        // Check `isTableCurrent`, because a table that has not begun to arrive also counts as complete.
+        return Set(nodes).filter { (node: NodeID) -> Bool in
+            guard let peer: LinkPeer = self.hub.peers[node.name] else { return false }
+            return peer.incoming?.isTableCurrent != true
+        }
     }
 
     /// Sends a heartbeat to every peer, so that `canLeave` can tell which of them respond.
