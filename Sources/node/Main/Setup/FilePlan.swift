@@ -83,6 +83,9 @@ struct FilePlan {
         return settings
     }
 
+    /// Whether all files already have their planned content.
+    var changesNothing: Bool { self.files.allSatisfy { $0.change == .keep } }
+
     /// Prints how the settings files would change.
     func showDifferences() throws(SetupError) {
         for file in self.files

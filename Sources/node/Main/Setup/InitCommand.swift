@@ -107,7 +107,11 @@ struct InitCommand: AsyncParsableCommand {
         }
         try change.plan.apply(force: self.setup.force, isDryRun: self.setup.dryRun)
         guard !self.setup.dryRun else { return }
-        try services.start(hasKeepalived: change.virtualAddress != nil, onlyPrinting: self.setup.noStart)
+        try services.start(
+            hasKeepalived: change.virtualAddress != nil,
+            onlyPrinting: self.setup.noStart,
+            keepsRunning: !self.setup.force && change.plan.changesNothing
+        )
         try self.printNextSteps(services, change)
     }
 

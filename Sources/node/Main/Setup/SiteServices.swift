@@ -53,12 +53,27 @@ struct SiteServices {
         try Self.restart("keepalived")
     }
 
-    func start(hasKeepalived: Bool, onlyPrinting: Bool) throws(SetupError) {
+    /// - Parameter keepsRunning: a node that already uses the settings file is not restarted, and neither is keepalived.
+    func start(hasKeepalived: Bool, onlyPrinting: Bool, keepsRunning: Bool = false) throws(SetupError) {
         guard self.layout.hasSystemd, !onlyPrinting else {
             return self.printStartCommands(hasKeepalived: hasKeepalived)
         }
-        try self.startNode()
-        if hasKeepalived { try self.startKeepalived() }
+        guard keepsRunning, self.isNodeUsingSettingsFile else {
+            try self.startNode()
+            if hasKeepalived { try self.startKeepalived() }
+            return
+        }
+        report("No file has changed, so the node was not restarted. Add --force to restart it.")
+        if hasKeepalived, !ExternalCommand.succeeds(["systemctl", "is-active", "--quiet", "keepalived"]) {
+            try self.startKeepalived()
+        }
+    }
+
+    /// False if no node responds, or if it still runs with the package's defaults, as after an interrupted `init`.
+    private var isNodeUsingSettingsFile: Bool {
+        guard let running = self.send(SettingsRequest())?.settings else { return false }
+        let key = SettingCatalogue.fileKey
+        return running.first { $0.setting == key }?.value == self.settings.value(of: key)
     }
 
     /// - Parameter subject: names the data, as the start of a sentence.
