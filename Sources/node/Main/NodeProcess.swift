@@ -51,7 +51,7 @@ struct NodeProcess {
         signal(SIGPIPE, SIG_IGN)
         let watchdog = ServiceWatchdog()
         if let file = self.logFile { try self.log.continueIn(file) }
-        for warning in self.settings.overrideWarnings { self.logger.warning("\(warning)") }
+        for warning in self.settings.warnings { self.logger.warning("\(warning)") }
         ClusterNode.prepareProcess(shards: self.options.limits.shards)
         if self.settings.lacksListeners { self.logger.warning("\(NodeError.noListeners.description)") }
         // A SIGHUP during startup is remembered, and causes a reload afterwards.

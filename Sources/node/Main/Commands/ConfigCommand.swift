@@ -77,7 +77,7 @@ struct ConfigCommand: AsyncParsableCommand {
     private func checkSettings(_ invocation: Invocation, for account: Account?) async throws {
         let settings: Settings = try invocation.settings()
         Output.write(settings.table, to: STDOUT_FILENO)
-        for warning in settings.overrideWarnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
+        for warning in settings.warnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         try settings.requireNoProblems()
         for warning in abridged(settings.bridges.warnings) { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         guard self.check else { return }

@@ -1,5 +1,6 @@
 import Dunlin
 import DunlinClientCommands
+import Support
 
 extension NodeOptions {
     /// The listeners that have flags.
@@ -39,6 +40,18 @@ extension NodeOptions {
             listener.mountPoint = listed?.mountPoint
             (listed?.clients ?? self.clients).apply(to: &listener)
             return listener
+        }
+    }
+
+    /// A warning for each WebSocket origin with a wildcard. Released configurations may have one, so refusing it would
+    /// stop their nodes, and honoring it would open their listeners to pages that are refused today.
+    var originWarnings: [String] {
+        let origins = Set(self.wsListener.wsOrigin + self.listed.flatMap(\.wsOrigin))
+        return origins.filter { $0.contains("*") }.sorted().map {
+            """
+            ws-origin '\($0.escaped)' matches no page, because wildcards are not supported; list each origin, or remove \
+            ws-origin to allow all origins on listeners that require a login
+            """
         }
     }
 

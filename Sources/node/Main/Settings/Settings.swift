@@ -13,8 +13,8 @@ struct Settings {
     private(set) var options: NodeOptions
     /// All errors, each with its place and advice.
     private(set) var problems: [String]
-    /// Warnings about values in the file that `PresetVariables` override.
-    private(set) var overrideWarnings: [String] = []
+    /// Warnings about values that are accepted but have no effect.
+    private(set) var warnings: [String] = []
     /// The settings that do not have their defaults, by key.
     private(set) var entries: [String: SettingEntry] = [:]
     private(set) var bridges: BridgeList = BridgeList()
@@ -48,7 +48,7 @@ struct Settings {
         var winners: [String: SettingEntry] = [:]
         for entry in file.entries + variables.entries + commandLine.entries { winners[entry.key] = entry }
         self.entries = winners
-        self.overrideWarnings = PresetVariables.warnings(file: file.entries, effective: winners)
+        self.warnings = PresetVariables.warnings(file: file.entries, effective: winners)
         var merged = catalogue.arguments(of: winners)
         let list = try file.listeners.map { try ListenerList($0, node: winners) }
         if list != nil {
@@ -60,6 +60,7 @@ struct Settings {
         self.options.listed = list?.listeners ?? []
         self.options.limits.givenKeys = Array(winners.keys)
         self.listenerItems = list?.rows ?? []
+        self.warnings += self.options.originWarnings
         self.problems += list?.problems ?? []
         self.problems += self.options.conflicts(given: Set(winners.keys))
         self.bridges = BridgeList(file.bridges, uplink: self.options.uplink, sources: winners.mapValues(\.source))
