@@ -172,7 +172,7 @@ def measure_logins(options: argparse.Namespace) -> None:
 
 def measure_readiness(options: argparse.Namespace) -> None:
     port, runs = str(free_port()), 200
-    script: str = re.findall(r'script "(/bin/bash .*)"', (ROOT / "deploy/gateway/keepalived.conf").read_text())[0]
+    script: str = re.findall(r'script "(/usr/bin/bash .*)"', (ROOT / "deploy/gateway/keepalived.conf").read_text())[0]
     command: list[str] = shlex.split(script.replace("\\r", "\r").replace("7948", port))
     with cluster(options, count=1, data=True) as (nodes, directory):
         nodes.append(

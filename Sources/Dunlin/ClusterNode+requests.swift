@@ -96,13 +96,14 @@ extension ClusterNode {
         let monitor: AlertMonitor = self.alertMonitor
         let check: (@Sendable () async throws -> CheckRequest.Response)? = self.consistencyCheck
         router.add(AlertsRequest.self) { try await monitor.respond($0, on: status, check: check) }
+        let hasVirtualAddress: Bool = self.virtualAddress != nil
         router.add(CheckRequest.self) { [weak self] request in
             // This is read first, so that a node that joins during the comparison does not pass it as a lone node.
             let isJoining: Bool? = await self?.isJoining() == true ? true : nil
             if status.gossip == nil, request.standalone == true {
                 let alerts: [Alert] = try await monitor.respond(AlertsRequest(), on: status, check: nil).items
                 var response = CheckRequest.Response(standalone: try await status.respond(), alerts: alerts)
-                response.warnings = await MediumRequest.warnings(of: status)
+                response.warnings = await HostWarningsRequest.warnings(of: status, hasVirtualAddress: hasVirtualAddress)
                 response.isJoining = isJoining
                 return response
             }
@@ -110,7 +111,7 @@ extension ClusterNode {
             guard let check else { throw ControlFailure("cluster links are disabled on this node (--link-port off)") }
             let node: ClusterNode? = self
             async let differences: [String]? = node?.differingSettings()
-            async let warnings = MediumRequest.warnings(of: status)
+            async let warnings = HostWarningsRequest.warnings(of: status, hasVirtualAddress: hasVirtualAddress)
             var response: CheckRequest.Response = try await check()
             response.settings = await differences
             response.warnings = await warnings
@@ -119,7 +120,9 @@ extension ClusterNode {
             response.alerts = try await monitor.respond(AlertsRequest(), on: status) { [response] in response }.items
             return response
         }
-        router.add(MediumRequest.self) { _ in MediumRequest.Response(of: identity) }
+        router.add(HostWarningsRequest.self) { _ in
+            HostWarningsRequest.Response(of: identity, hasVirtualAddress: hasVirtualAddress)
+        }
         router.add(TraceRequest.self) { try await $0.respond(on: status) }
         router.add(QueueSizeRequest.self) { await $0.respond(by: broker) }
         router.add(SessionsRequest.self) { [bridges = self.importableBridges] in

@@ -10,7 +10,16 @@ extension ClusterNodeConfiguration {
     /// Without `bindHost`, the node listens on all of the host's IPv4 and IPv6 addresses.
     package var linkHost: String { self.bindHost ?? Self.anyAddress }
 
-    package var gossipHost: String { self.bindHost ?? "0.0.0.0" }
+    /// Without `bindHost`, gossip listens on IPv6 too only if the settings need that. A node could otherwise detect and
+    /// advertise an IPv6 address that its peers cannot reach.
+    package var gossipHost: String { self.bindHost ?? (self.needsIPv6 ? Self.anyAddress : "0.0.0.0") }
+
+    private var needsIPv6: Bool {
+        func isIPv6(_ address: String) -> Bool { HostPort(argument: address)?.host.contains(":") == true }
+        guard let advertise else { return !self.join.isEmpty && self.join.allSatisfy(isIPv6) }
+        let isFixed = HostPort(argument: advertise).flatMap { try? SocketAddress(ipAddress: $0.host, port: 0) } != nil
+        return isIPv6(advertise) || isFixed && self.join.contains(where: isIPv6)
+    }
 
     /// The wildcard address: `::`, or `0.0.0.0` if `::` does not resolve because the host has no IPv6, as in many
     /// containers.

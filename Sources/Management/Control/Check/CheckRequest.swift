@@ -57,7 +57,7 @@ package struct CheckRequest: ControlRequest {
         /// The settings that differ between nodes. They do not affect `isEqual`, because a setting is changed on one
         /// node at a time.
         package var settings: [String]?
-        /// Warnings about the file systems of the data directories. They do not affect `isEqual`.
+        /// Warnings about the hosts' file systems and `keepalived.conf`. They do not affect `isEqual`.
         package var warnings: [String]?
         /// True while the node does not accept clients yet, or has not found the nodes that it was told to join.
         /// Otherwise nil. It does not affect `isEqual`.

@@ -56,7 +56,13 @@ struct HostNetwork {
                 return false
             }
             return own & mask == wanted & mask && wanted & ~mask != 0 && wanted & ~mask != ~mask
-        }?.name
+        }.map(Self.interfaceName)
+    }
+
+    /// The IPv4 addresses of an interface, including those of its aliases.
+    func addresses(on interface: String) -> [String] {
+        self.devices.filter { Self.interfaceName($0) == interface && $0.address?.protocol == .inet }
+            .compactMap { $0.address?.ipAddress }
     }
 
     /// Nil unless the text is an IP address.
@@ -83,6 +89,9 @@ struct HostNetwork {
         let address: String? = Self.resolve(host)?.ipAddress
         return self.devices.first { $0.address?.ipAddress == address }
     }
+
+    /// The system lists an alias under its label, such as `eth0:1`, which is not the name of an interface.
+    private static func interfaceName(_ device: NIONetworkDevice) -> String { String(device.name.prefix { $0 != ":" }) }
 
     private static func number(_ address: SocketAddress?) -> UInt32? {
         guard let address, address.protocol == .inet else { return nil }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
+import NIOCore
 import Support
 import X509
 
@@ -62,13 +63,17 @@ struct InitCommand: AsyncParsableCommand {
     @OptionGroup(title: "Migrating from mosquitto") var migration: MigrationOptions
     @OptionGroup var setup: SetupOptions
 
-    private var allHosts: [String] { Array(self.hosts.joined()) }
+    /// An IPv6 address has many spellings, so the canonical one is used.
+    private var allHosts: [String] { self.hosts.joined().map { HostNetwork.literal($0)?.ipAddress ?? $0 } }
 
     func validate() throws {
         if let wrong: String = self.allHosts.first(where: { HostNetwork.literal($0) == nil }) {
             throw ValidationError(
                 "'\(wrong.escaped)' is not an IP address such as 10.0.0.1; give names with --dns-name"
             )
+        }
+        if let local: String = self.allHosts.first(where: { $0.hasPrefix("fe80:") }) {
+            throw ValidationError("\(local) is a link-local address; give each host one such as fd00::1")
         }
         guard Set(self.allHosts).count == self.allHosts.count else {
             throw ValidationError("each host needs its own address")
@@ -162,7 +167,9 @@ struct InitCommand: AsyncParsableCommand {
                 report("\nRun this on \(others):\n  ssh \(own) \(program) invite\(option) | \(join) -")
             } else {
                 report("\nRun this here:\n  sudo \(program) invite\(option) ~/invitation\nThen run this on \(others):")
-                report("  scp \(own):invitation . && sudo \(join) invitation\nDelete the invitation afterwards.")
+                report(
+                    "  scp \(InitialSettings.joinList([own])[0]):invitation . && sudo \(join) invitation\nDelete the invitation afterwards."
+                )
             }
         }
         guard change.isNew else { return }

@@ -59,7 +59,7 @@ struct JoiningHost {
         }
         var fallback = ClusterNode.defaultName(bind: nil)
         if origin == .clone, fallback == invitation.node {
-            fallback += "-" + (literal.split(separator: ".").last ?? "2")
+            fallback += "-" + (literal.split(whereSeparator: ".:".contains).last ?? "2")
         }
         let predecessor =
             isRestoring ? invitation.node : invitation.members[literal].flatMap { $0 == invitation.node ? nil : $0 }
@@ -110,7 +110,9 @@ struct JoiningHost {
     private func addKeepalived(to plan: inout FilePlan) throws -> String? {
         guard let keepalived else { return nil }
         guard !self.isRestoring else {
-            return try keepalived.add(to: &plan, partner: [keepalived.partner], self.network)
+            let isListed = self.otherHosts.contains { $0.host == keepalived.partner }
+            let own = [keepalived.source, isListed ? self.address : nil]
+            return try keepalived.add(to: &plan, own: own, partner: [keepalived.partner], self.network)
         }
         let (member, program) = (self.invitation.node.escaped, ProgramName.current)
         let hosts = [self.invitation.address, self.address].compactMap(\.self).joined(separator: ",")
@@ -125,7 +127,9 @@ struct JoiningHost {
         }
         return try keepalived.add(
             to: &plan,
-            partner: [self.otherHosts[0].host] + (self.invitation.addresses ?? []),
+            own: [keepalived.partner],
+            partner: [keepalived.source, self.otherHosts[0].host].compactMap(\.self)
+                + (self.invitation.addresses ?? []),
             self.network
         )
     }

@@ -24,8 +24,16 @@ struct KeepalivedFile {
 
     private var content: SettingsText
 
-    /// The file's text, with the executable path and service check of the sample in place of this host's.
-    var text: String { self.content.text }
+    /// The file's text for an invitation. It has the executable path and service check of the sample in place of this
+    /// host's. The source address is commented out, because release 0.6.0 would copy it to the joining host.
+    var text: String {
+        var source = VRRPSource(in: self.content.text)
+        source.disable()
+        return source.text
+    }
+
+    /// The address from which the file's host sends VRRP; nil if keepalived chooses it.
+    var source: String? { VRRPSource(in: self.content.text).address }
 
     var virtualAddress: String {
         get { self.value("$FLOATING=") }
@@ -52,15 +60,24 @@ struct KeepalivedFile {
     }
 
     static func installed(in layout: SiteLayout) throws(SetupError) -> KeepalivedFile? {
-        try SiteLayout.text(layout.keepalivedFile).flatMap { KeepalivedFile($0) }
+        guard let text = try SiteLayout.text(layout.keepalivedFile) else { return nil }
+        var source = VRRPSource(in: text)
+        source.clearIfDisabled()
+        return KeepalivedFile(source.text)
     }
 
     /// Adds the files for this host.
     ///
+    /// - Parameter own: the addresses to which the other host may send VRRP, with the most likely one first.
     /// - Parameter partner: the other host's addresses.
     /// - Returns: the partner's address on the virtual address's network.
     @discardableResult
-    func add(to plan: inout FilePlan, partner: [String], _ network: HostNetwork) throws(SetupError) -> String {
+    func add(
+        to plan: inout FilePlan,
+        own: [String?],
+        partner: [String],
+        _ network: HostNetwork
+    ) throws(SetupError) -> String {
         let address = self.virtualAddress
         guard let interface: String = network.interface(for: address) else {
             throw SetupError(
@@ -85,7 +102,9 @@ struct KeepalivedFile {
                 "the virtual address needs keepalived; run \"apt install keepalived\" and repeat this command"
             )
         }
-        var text = SettingsText(Self.addingMissingParts(to: self.text))
+        var source = VRRPSource(in: Self.addingMissingParts(to: self.content.text))
+        source.choose(from: own.compactMap(\.self), among: network.addresses(on: interface).filter { $0 != address })
+        var text = SettingsText(Self.withShellsOfThisHost(source.text))
         if plan.layout.service == nil {
             text = SettingsText(text.text.replacing(Self.serviceCheck, with: Self.processCheck))
             // The entry is copied before the next lookup can overwrite it.
@@ -102,14 +121,41 @@ struct KeepalivedFile {
         }
         text.replace([Self.sampleProgram: ExternalCommand.ownPath])
         try plan.add(plan.layout.keepalivedFile, text.text, .everybody)
-        if plan.layout.service != nil { try plan.add(Self.dropInPath, Self.dropIn, .everybody) }
+        if plan.layout.service != nil { try plan.add(Self.dropInPath, Self.completeDropIn(), .everybody) }
         return other
     }
 
     private func value(_ prefix: String) -> String { (self.content.line(prefix) ?? "").filter { !$0.isWhitespace } }
 
-    /// Adds the paragraphs of the sample that the file of release 0.5.0 lacks.
-    private static func addingMissingParts(to text: String) -> String {
+    /// The installed drop-in file, with the sample's last paragraph if it lacks that; otherwise the sample.
+    private static func completeDropIn() throws(SetupError) -> String {
+        guard let text = try SiteLayout.text(Self.dropInPath).map(SettingsText.init), !text.hasOnlyComments else {
+            return Self.dropIn
+        }
+        guard !text.text.contains(VRRPSource.keyword) else { return text.text }
+        let section = text.lines.last { $0.hasPrefix("[") } == "[Service]" ? "" : "[Service]\n"
+        return "\(text.text)\n\(section)\(Self.dropIn.split(separator: "\n\n").last ?? "")"
+    }
+
+    /// Names the shells by their real directory. keepalived 2.3 does not run a script as root if its path has a symbolic
+    /// link, which `/bin` is on most systems. On the others, the shells are not in `/usr/bin`.
+    private static func withShellsOfThisHost(_ text: String) -> String {
+        ["sh", "bash"].reduce(text) { text, shell in
+            let (merged, separate) = ("\"/usr/bin/\(shell) ", "\"/bin/\(shell) ")
+            return access("/usr/bin/\(shell)", X_OK) == 0
+                ? text.replacing(separate, with: merged) : text.replacing(merged, with: separate)
+        }
+    }
+
+    /// Adds the parts of the sample that the files of releases 0.5.0 and 0.6.0 lack.
+    private static func addingMissingParts(to original: String) -> String {
+        var text = original
+        if !text.contains("max_auto_priority"), let global = text.firstRange(of: "global_defs {\n"),
+            let end = text[global.lowerBound...].firstRange(of: "\n}")?.lowerBound
+        {
+            let lines = Self.sample.split(separator: "\n").prefix { $0 != "}" }.suffix(2)
+            text.insert(contentsOf: "\n" + lines.joined(separator: "\n"), at: end)
+        }
         let paragraphs = Self.sample.dropLast("\n}\n".count).split(separator: "\n\n")
         func paragraph(_ words: String) -> Substring { paragraphs.first { $0.contains(words) } ?? "" }
         guard let start = text.firstRange(of: "vrrp_instance mqtt {")?.lowerBound,

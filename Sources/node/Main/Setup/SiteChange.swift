@@ -48,9 +48,11 @@ struct SiteChange {
     }
 
     private var name: String {
-        self.given["name"]?.first ?? self.current.options.cluster.name
-            ?? (self.isNew ? nil : DataSummary(of: self.layout.dataDirectory).node)
-            ?? ClusterNode.defaultName(bind: nil)
+        get throws {
+            try self.given["name"]?.first ?? self.current.options.cluster.name
+                ?? Invitation.checked(nodeName: self.isNew ? nil : DataSummary(of: self.layout.dataDirectory).node)
+                ?? ClusterNode.defaultName(bind: nil)
+        }
     }
 
     private mutating func addVirtualAddress(_ installed: KeepalivedFile?, previous: String?) throws {
@@ -67,7 +69,10 @@ struct SiteChange {
         guard installed != nil || isNamed else { return }
         var file = installed ?? KeepalivedFile()
         file.virtualAddress = address
-        try file.add(to: &self.plan, partner: isNamed ? self.otherHosts : [file.partner], self.network)
+        // The operator may have chosen other addresses for VRRP than those in the join list.
+        let partner = isNamed ? self.otherHosts : [file.partner]
+        let own = [isNamed ? nil : file.source, partner == self.otherHosts ? self.ownAddress : nil]
+        try file.add(to: &self.plan, own: own, partner: partner, self.network)
         let isKnown = try address == previous || SiteLayout.text(self.layout.clusterKeyFile) != nil && self.isNew
         guard isKnown || self.network.has(address) || HostNetwork.probe(address, port: 8883) == .unresponsive else {
             throw SetupError(
@@ -94,7 +99,7 @@ struct SiteChange {
             return try self.warnOfUncoveredAddress()
         }
         let addresses = self.ownAddress.map { [$0] } ?? self.network.addresses
-        let names = [self.name, "localhost", "127.0.0.1"] + addresses + options.dnsName
+        let names = try [self.name, "localhost", "127.0.0.1"] + addresses + options.dnsName
         var scope = SiteCA.Scope(
             hosts: names + [self.virtualAddress].compactMap(\.self),
             days: options.certificateDays
@@ -128,7 +133,7 @@ struct SiteChange {
 
     private mutating func addSettings(previousVirtualAddress: String?) throws {
         var host = self.given.filter { SettingsText.hostKeys.contains($0.key) }.compactMapValues(\.first)
-        if self.isNew { host["name"] = self.name }
+        if self.isNew { host["name"] = try self.name }
         // The advertised address follows `--hosts`, unless the operator has chosen another one, such as that of a NAT
         // router.
         let advertised = self.current.options.addresses.advertise?.host
