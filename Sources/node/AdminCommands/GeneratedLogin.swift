@@ -92,7 +92,7 @@ extension NodeCommandOptions {
     private static func names(in path: String) throws -> [String] {
         let text: String
         do {
-            text = try FileContents.readText(path)
+            text = try PathAccess(to: path).perform { try FileContents.readText(path) }
         } catch {
             try Self.fail("cannot read \(path.escaped): \(error)")
         }

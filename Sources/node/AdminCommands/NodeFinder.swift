@@ -1,3 +1,4 @@
+import Dunlin
 package import DunlinControl
 import NIOCore
 import Support
@@ -91,9 +92,10 @@ package struct NodeFinder {
         let variable = self.environment[Self.socketVariable]
         if case .path(let path)? = variable.flatMap(ControlSocket.init(argument:)) { return [path] }
         return self.folders.filter { $0.isTrusted(by: self.userID) }.flatMap(\.sockets).filter { path in
-            switch LocalSocket.occupant(of: path) {
-            case .live, .unknown: true
-            case .nobody, .dead: false
+            // If the user cannot be switched, the request fails too, and reports that.
+            switch try? PathAccess(to: path).perform({ LocalSocket.occupant(of: path) }) {
+            case .live?, .unknown?, nil: true
+            case .nobody?, .dead?: false
             }
         }
     }

@@ -51,7 +51,7 @@ struct PasswdCommand: ParsableCommand {
             } else {
                 // Check the file and the name before anybody types a password.
                 let placeholder = PasswordHash.make(password: "", iterations: 0)
-                _ = try self.read().setting(user: self.user, hash: placeholder)
+                _ = try PathAccess(to: self.file).perform(self.read).setting(user: self.user, hash: placeholder)
                 let password = try PasswordPrompt.read(user: self.user)
                 let hash = PasswordHash.make(password: password, iterations: self.iterations)
                 try self.replace { try $0.setting(user: self.user, hash: hash) }
@@ -67,8 +67,10 @@ struct PasswdCommand: ParsableCommand {
 
     /// Rereads and changes the file under a lock, because another process may have changed it since the first read.
     private func replace(_ change: (PasswordFile) throws -> PasswordFile) throws {
-        try AtomicFile.withLock(self.file) {
-            try AtomicFile.replace(self.file, with: try change(self.read()).description)
+        try PathAccess(to: self.file).perform {
+            try AtomicFile.withLock(self.file) {
+                try AtomicFile.replace(self.file, with: try change(self.read()).description)
+            }
         }
     }
 

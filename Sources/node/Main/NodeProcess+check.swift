@@ -33,31 +33,34 @@ extension NodeProcess {
 
     /// Checks addresses and ports by opening each for a moment.
     ///
+    /// - Parameter gainPrivileges: called once no more files need to be read.
     /// - Throws: the error with which startup would fail.
-    func checkListeners() async throws {
+    func checkListeners(gainPrivileges: () throws -> Void) async throws {
+        let console = self.options.needsConsole ? try self.makeConsole() : nil
+        try gainPrivileges()
         do {
-            try await self.checkListeners(skipping: [])
+            try await self.checkListeners(console, skipping: [])
         } catch {
             guard let predecessor = self.predecessor else { throw error }
             let ports = predecessor.addresses.values.compactMap { HostPort(argument: $0)?.port }
-            try await self.checkListeners(skipping: Set(ports), sockets: Set(predecessor.addresses.values))
+            try await self.checkListeners(console, skipping: Set(ports), sockets: Set(predecessor.addresses.values))
             self.logger.notice(
                 "node \(predecessor.name) is using these ports; restart it to apply the settings"
             )
         }
     }
 
-    private func checkListeners(skipping ports: Set<Int>, sockets: Set<String> = []) async throws {
+    private func checkListeners(_ console: Console?, skipping ports: Set<Int>, sockets: Set<String> = []) async throws {
         do {
-            try await self.checkConsolePort(skipping: ports)
+            try await self.checkPort(of: console, skipping: ports)
             try await ClusterNode.checkListeners(self.configuration, skipping: ports, sockets: sockets)
         } catch {
             throw await self.listingPortsInUse(after: error, skipping: ports)
         }
     }
 
-    private func checkConsolePort(skipping ports: Set<Int>) async throws {
-        guard self.options.needsConsole, let console = try self.makeConsole() else { return }
+    private func checkPort(of console: Console?, skipping ports: Set<Int>) async throws {
+        guard let console else { return }
         do {
             try await console.checkPort(skipping: ports)
         } catch {

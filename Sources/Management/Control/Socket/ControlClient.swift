@@ -1,3 +1,4 @@
+import DunlinFiles
 package import NIOCore
 import Support
 
@@ -53,11 +54,15 @@ package struct ControlClient {
             guard encoded.count <= ControlMessage.requestBytesMax else {
                 throw ControlFailure("it is larger than \(ControlMessage.requestBytesMax) bytes")
             }
-            let socket = try LocalSocket(connectingTo: self.path, within: timeout)
+            let socket = try PathAccess(to: self.path).perform {
+                try LocalSocket(connectingTo: self.path, within: timeout)
+            }
             try socket.write(encoded)
             line = try socket.readLine(bytesMax: ControlMessage.responseBytesMax)
         } catch let error as SocketError {
             throw self.failure(error, timeout)
+        } catch let error as TextFile.Failure {
+            throw ControlFailure("cannot contact the node at \(self.path): \(error)", isPermanent: true)
         } catch {
             throw ControlFailure("cannot encode the request: \(plainDescription(of: error))")
         }

@@ -1,4 +1,4 @@
-import DunlinFiles
+package import DunlinFiles
 
 #if canImport(Glibc)
 import Glibc
@@ -18,6 +18,10 @@ package struct DataBackup: Sendable, Equatable {
     /// The total size of the backup's files.
     package var bytes: Int
 
+    /// The file in which a backup has its host's settings. It is never taken from a data directory, where it would be
+    /// out of date, or written by the service's user.
+    package static let settingsName: String = "invitation"
+
     /// The prefix of the database's files: the database itself, its write-ahead log, and corrupt files that were set
     /// aside.
     private static let database = SQLiteStorage.fileName
@@ -27,7 +31,11 @@ package struct DataBackup: Sendable, Equatable {
     /// of date. The change log is applied to the backup's database instead. Cached JWT keys may have been revoked.
     private static let left: Set<String> = [
         "copies", "jwks.cache", "lock", "lost+found", "release-address", ChangeFile.name, DataReplacement.draftName,
+        Self.settingsName,
     ]
+
+    private static let permissionAdvice: String =
+        "run the backup as its owner or as root, and check that the node's user owns the data directory's files"
 
     /// Creates the backup.
     ///
@@ -35,10 +43,18 @@ package struct DataBackup: Sendable, Equatable {
     ///   - directory: the data directory.
     ///   - path: the location of the backup, which must not exist yet.
     ///   - keepsRetained: whether to include the retained messages.
+    ///   - reader: the permissions for the data directory; nil to choose them by its path.
     /// - Throws: `BackupError`. After an error, no backup exists and nothing else has changed.
-    package static func make(of directory: String, at path: String, keepsRetained: Bool) throws -> DataBackup {
+    package static func make(
+        of directory: String,
+        at path: String,
+        keepsRetained: Bool,
+        reader: PathAccess? = nil
+    ) throws -> DataBackup {
+        let reader = reader ?? PathAccess(inside: directory)
         let database = "\(directory)/\(Self.database)"
-        guard access(database, F_OK) == 0 else {
+        try reader.perform {
+            guard access(database, F_OK) != 0 else { return }
             throw BackupError(
                 errno == ENOENT ? "\(directory) contains no Dunlin database" : "\(database): \(Self.reason)"
             )
@@ -50,6 +66,7 @@ package struct DataBackup: Sendable, Equatable {
             let node = try Self.mapErrors(of: database) {
                 try SQLiteBackup.copy(
                     database,
+                    reader: reader,
                     readChangeLog: { try ChangeFile.contents(in: directory) ?? [] },
                     to: copy,
                     keepsRetained: keepsRetained,
@@ -58,13 +75,20 @@ package struct DataBackup: Sendable, Equatable {
             }
             try FileCopy.settle(copy)
             var bytes = FileCopy.size(of: copy)
-            let others = try FileCopy.names(directory).filter {
+            let others = try reader.perform { try FileCopy.names(directory) }.filter {
                 ![Self.database, Self.alerts, DataReplacement.asidePrefix].contains(where: $0.hasPrefix)
                     && !Self.left.contains($0)
             }
             for name in others {
-                bytes += try FileCopy.copy("\(directory)/\(name)", to: "\(location.draft)/\(name)")
+                bytes += try FileCopy.copy(
+                    "\(directory)/\(name)",
+                    to: "\(location.draft)/\(name)",
+                    reader: reader,
+                    writer: .own
+                )
             }
+            // On a file system that ignores case, a file with another spelling can have taken this name.
+            FileCopy.remove("\(location.draft)/\(Self.settingsName)")
             DurableFile.syncDirectoryIfPossible(location.draft)
             try location.finish()
             return DataBackup(path: FileCopy.realPath(location.path) ?? location.path, node: node, bytes: bytes)
@@ -87,13 +111,13 @@ package struct DataBackup: Sendable, Equatable {
         do {
             return try body()
         } catch let error as SystemCallError {
-            let remedy: String = error.code == EACCES ? "; run the backup as its owner or as root" : ""
+            let remedy: String = error.code == EACCES ? "; \(Self.permissionAdvice)" : ""
             throw BackupError("cannot back up \(database): cannot read \(ChangeFile.name): \(error)\(remedy)")
         } catch let error as DatabaseError {
             let reason =
                 switch error.kind {
                 case .full: "the destination file system is full"
-                case .cannotOpen: "it cannot be opened; run the backup as its owner or as root"
+                case .cannotOpen: "it cannot be opened; \(Self.permissionAdvice)"
                 case .corrupt:
                     "it is corrupt; start a node with it to recover the readable data"
                 default: error.description

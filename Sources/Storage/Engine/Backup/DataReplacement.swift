@@ -8,13 +8,15 @@ import Musl
 import Darwin
 #endif
 
-/// Empties a stopped node's data directory without deleting anything, and fills it from a backup.
+/// Empties a stopped node's data directory without deleting anything, and fills it from a backup. Root does
+/// this with the permissions that `PathAccess` chooses.
 package struct DataReplacement {
     static let asidePrefix: String = "set-aside-"
     static let draftName: String = "restoring"
 
     private let directory: String
     private let keeps: Set<String>
+    private var writer: PathAccess { PathAccess(inside: self.directory) }
     private var draft: String { "\(self.directory)/\(Self.draftName)" }
 
     /// - Parameter keeping: the names of files that are neither set aside nor restored.
@@ -25,17 +27,20 @@ package struct DataReplacement {
 
     /// Copies a backup into a folder of the data directory. The node may still be running.
     package func prepare(from backup: String) throws {
-        FileCopy.remove(self.draft)
-        guard mkdir(self.draft, 0o700) == 0 else { throw BackupError("\(self.draft): \(DataBackup.reason)") }
+        let (reader, writer) = (PathAccess(inside: backup), self.writer)
+        try writer.perform {
+            FileCopy.remove(self.draft)
+            guard mkdir(self.draft, 0o700) == 0 else { throw BackupError("\(self.draft): \(DataBackup.reason)") }
+        }
         var owner = stat()
         stat(self.directory, &owner)
         do {
-            for name in try self.names(in: backup) {
-                _ = try FileCopy.copy("\(backup)/\(name)", to: "\(self.draft)/\(name)")
+            for name in try reader.perform({ try self.names(in: backup) }) where name != DataBackup.settingsName {
+                _ = try FileCopy.copy("\(backup)/\(name)", to: "\(self.draft)/\(name)", reader: reader, writer: writer)
             }
-            try Self.give(self.draft, to: owner)
+            try writer.perform { try Self.give(self.draft, to: owner) }
         } catch {
-            FileCopy.remove(self.draft)
+            try writer.perform { FileCopy.remove(self.draft) }
             throw error
         }
     }
@@ -44,7 +49,9 @@ package struct DataReplacement {
     ///
     /// - Returns: that folder; nil if there was nothing to move.
     /// - Throws: `StorageError.inUse` if a node is running.
-    package func setAside() throws -> String? {
+    package func setAside() throws -> String? { try self.writer.perform(self.moveToNewFolder) }
+
+    private func moveToNewFolder() throws -> String? {
         guard try DirectoryLock.check(self.directory) == .free else { throw StorageError.inUse(path: self.directory) }
         let names = try self.names(in: self.directory)
         guard !names.isEmpty else { return nil }
@@ -60,8 +67,10 @@ package struct DataReplacement {
 
     /// Puts the prepared backup in place. `setAside` must come first.
     package func install() throws {
-        try Self.move(self.names(in: self.draft), from: self.draft, to: self.directory)
-        FileCopy.remove(self.draft)
+        try self.writer.perform {
+            try Self.move(self.names(in: self.draft), from: self.draft, to: self.directory)
+            FileCopy.remove(self.draft)
+        }
     }
 
     private func names(in folder: String) throws -> [String] {

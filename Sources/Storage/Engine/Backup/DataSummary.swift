@@ -1,3 +1,5 @@
+import DunlinFiles
+
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Musl)
@@ -19,18 +21,19 @@ package struct DataSummary: Sendable {
     package var node: String? { self.settings["name"] }
 
     /// The random number that identifies the directory.
-    package var id: UInt64? {
-        self.settings[Stored.Setting.directoryIDName].flatMap {
-            UInt64($0.prefix { $0 != "." && $0 != " " }, radix: 36)
-        }
-    }
+    package var id: UInt64? { self.number(in: Stored.Setting.directoryIDName) }
+
+    /// For a backup, the ID of the directory that it was made of.
+    package var originID: UInt64? { self.number(in: Stored.Setting.directoryOriginName) }
 
     /// A database that cannot be read counts as data of an unknown node.
     package init(of directory: String) {
         let path = "\(directory)/\(SQLiteStorage.fileName)"
         guard access(path, F_OK) == 0 else { return }
         do {
-            try self.read(Database(path: path, .readOnly), changeLog: ChangeFile.contents(in: directory) ?? [])
+            try PathAccess(inside: directory).perform {
+                try self.read(Database(path: path, .readOnly), changeLog: ChangeFile.contents(in: directory) ?? [])
+            }
         } catch {
             self.isEmpty = false
         }
@@ -41,8 +44,13 @@ package struct DataSummary: Sendable {
         self.settings[Stored.Setting.memberRecordsName]?.split { !$0.isNumber }.contains { $0 == String(other) } == true
     }
 
+    private func number(in setting: String) -> UInt64? {
+        self.settings[setting].flatMap { UInt64($0.prefix { $0 != "." && $0 != " " }, radix: 36) }
+    }
+
     private mutating func read(_ database: Database, changeLog: [UInt8]) throws {
-        for name in ["name", Stored.Setting.directoryIDName, Stored.Setting.memberRecordsName] {
+        let ids = [Stored.Setting.directoryIDName, Stored.Setting.directoryOriginName]
+        for name in ids + ["name", Stored.Setting.memberRecordsName] {
             self.settings[name] = try database.text("SELECT value FROM setting WHERE name = '\(name)'")
         }
         for rows in ["session", "retained", "setting WHERE name LIKE '\(Self.directoryPrefix)%'"]

@@ -19,33 +19,50 @@ import Darwin
 package enum FileCopy {
     private static let partBytes = 1 << 20
 
+    /// - Parameters:
+    ///   - reader: the permissions for `source`.
+    ///   - writer: the permissions for `target`.
     /// - Returns: the size of what was copied.
-    package static func copy(_ source: String, to target: String) throws -> Int {
-        switch (try? FileManager.default.attributesOfItem(atPath: source))?[.type] as? FileAttributeType {
-        case .typeRegular?: return try self.copyFile(source, to: target)
+    static func copy(_ source: String, to target: String, reader: PathAccess, writer: PathAccess) throws -> Int {
+        let attributes = try reader.perform { try? FileManager.default.attributesOfItem(atPath: source) }
+        switch attributes?[.type] as? FileAttributeType {
+        case .typeRegular?: return try self.copyFile(source, to: target, reader: reader, writer: writer)
         case .typeDirectory?:
-            guard mkdir(target, 0o700) == 0 else { throw self.failure(target) }
+            try writer.perform { guard mkdir(target, 0o700) == 0 else { throw self.failure(target) } }
             var bytes = 0
-            for name in try self.names(source) { bytes += try self.copy("\(source)/\(name)", to: "\(target)/\(name)") }
-            DurableFile.syncDirectoryIfPossible(target)
+            for name in try reader.perform({ try self.names(source) }) {
+                bytes += try self.copy("\(source)/\(name)", to: "\(target)/\(name)", reader: reader, writer: writer)
+            }
+            try writer.perform { DurableFile.syncDirectoryIfPossible(target) }
             return bytes
         case .typeSymbolicLink?:
-            let end = try FileManager.default.destinationOfSymbolicLink(atPath: source)
-            guard symlink(end, target) == 0 else { throw self.failure(target) }
+            let end = try reader.perform { try FileManager.default.destinationOfSymbolicLink(atPath: source) }
+            try writer.perform { guard symlink(end, target) == 0 else { throw self.failure(target) } }
             return 0
         // Leaves out sockets and the like, which belong to a running process, and files that were removed meanwhile.
         default: return 0
         }
     }
 
-    private static func copyFile(_ source: String, to target: String) throws -> Int {
-        let input = open(source, O_RDONLY | O_NOFOLLOW | O_CLOEXEC)
+    private static func copyFile(
+        _ source: String,
+        to target: String,
+        reader: PathAccess,
+        writer: PathAccess
+    ) throws -> Int {
+        let input: CInt = try reader.perform {
+            let input = open(source, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
+            guard input >= 0 || errno == ENOENT else { throw self.failure(source) }
+            return input
+        }
         // The file was deleted in the meantime.
-        if input < 0, errno == ENOENT { return 0 }
-        guard input >= 0 else { throw self.failure(source) }
+        guard input >= 0 else { return 0 }
         defer { close(input) }
-        let output = open(target, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard output >= 0 else { throw self.failure(target) }
+        let output: CInt = try writer.perform {
+            let output = open(target, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+            guard output >= 0 else { throw self.failure(target) }
+            return output
+        }
         defer { close(output) }
         var part = [UInt8](repeating: 0, count: self.partBytes)
         var bytes = 0

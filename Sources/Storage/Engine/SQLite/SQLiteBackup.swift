@@ -1,3 +1,5 @@
+import DunlinFiles
+
 /// Takes a consistent snapshot of a data directory's database, while another process may be writing to it.
 enum SQLiteBackup {
     /// Each step copies 16 MiB and syncs it. Much larger steps would delay a running node's writes.
@@ -6,18 +8,22 @@ enum SQLiteBackup {
     private static let auxiliaryBytes = 1 << 20
 
     /// - Parameters:
+    ///   - reader: the permissions with which the database and its logs are opened.
     ///   - readChangeLog: returns the present contents of the change log.
     ///   - target: a file that does not exist yet.
     ///   - onSize: called with the size of the copy before it is written.
     /// - Returns: the name of the node.
     static func copy(
         _ path: String,
+        reader: PathAccess = .own,
         readChangeLog: () throws -> [UInt8],
         to target: String,
         keepsRetained: Bool,
         onSize: (Int) throws -> Void
     ) throws -> String {
-        let source = try Database(path: path, .readOnly)
+        let source = try reader.perform { try Database(path: path, .readOnly) }
+        // Closing can delete files next to the database. A failure is harmless, because nothing was written.
+        defer { try? reader.perform(source.close) }
         let copy = try Database(path: target)
         var changeLog: [UInt8] = []
         var isCopied: Bool = false
@@ -25,15 +31,18 @@ enum SQLiteBackup {
         while !isCopied {
             // The change log is read before the snapshot is taken, so its records either continue the snapshot or are
             // all contained in the snapshot.
-            changeLog = try readChangeLog()
+            changeLog = try reader.perform(readChangeLog)
             // All steps share one read transaction, so that they see the same state. Otherwise the backup would restart
             // after each concurrent write. Writers do not wait for this transaction.
             try source.inTransaction(.deferred) {
-                try self.validate(source, path)
+                // The first read opens the write-ahead log and its index, which then stay open.
+                try reader.perform { try self.validate(source, path) }
                 if try ChangeLogTable.isPartlyApplied(source) {
                     // This snapshot needs all records of its generation, which are intact until the generation ends.
-                    changeLog = try readChangeLog()
-                    let current: UInt64 = try ChangeLogTable.generation(of: Database(path: path, .readOnly))
+                    changeLog = try reader.perform(readChangeLog)
+                    let current: UInt64 = try reader.perform {
+                        try ChangeLogTable.generation(of: Database(path: path, .readOnly))
+                    }
                     guard try ChangeLogTable.generation(of: source) == current else { return }
                 }
                 try onSize(try self.size(of: source) + self.auxiliaryBytes + 2 * changeLog.count)
@@ -41,7 +50,7 @@ enum SQLiteBackup {
                 isCopied = true
             }
         }
-        try source.close()
+        try reader.perform(source.close)
         try self.settle(copy, changeLog: changeLog, keepsRetained: keepsRetained)
         let node: String = try copy.text("SELECT value FROM setting WHERE name = 'name'") ?? ""
         try copy.close()

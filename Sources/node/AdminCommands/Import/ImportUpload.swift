@@ -22,7 +22,7 @@ struct ImportOptions: ParsableArguments {
     /// - Throws: the exit status 1, after printing why the file cannot be read or parsed.
     static func read<Content>(_ file: String, _ parse: ([UInt8]) throws -> Content) throws -> Content {
         do {
-            return try parse(FileContents.read(file == "-" ? "/dev/stdin" : file, bytesMax: Self.fileBytesMax))
+            return try parse(PathAccess.read(file == "-" ? "/dev/stdin" : file, bytesMax: Self.fileBytesMax))
         } catch {
             let name: String = file == "-" ? "standard input" : file.escaped
             try NodeCommandOptions.fail(

@@ -70,44 +70,68 @@ struct BackupCommand: ParsableCommand {
     }
 
     func run() throws {
-        let source = try self.source ?? self.querySource()
-        let invitation: Invitation? =
-            self.withSettings ? try Invitation.collect(from: SiteLayout(directory: self.settingsDirectory?.path)) : nil
+        let (source, socket) = try self.source.map { ($0, PathAccess.own) } ?? self.querySource()
+        let writer = PathAccess(to: self.directory)
+        let invitation = try self.settings()
+        if invitation != nil { try SiteLayout.requireTrusted(self.directory, otherwise: "choose another directory") }
         do {
-            let backup = try DataBackup.make(
-                of: source,
-                at: self.directory,
-                keepsRetained: !self.withoutRetained
-            )
-            if let text: String = try invitation?.encoded() {
-                // A restored data directory may contain the invitation of an earlier backup.
-                unlink("\(backup.path)/\(Invitation.backupName)")
-                try InviteCommand.write(text, to: "\(backup.path)/\(Invitation.backupName)")
+            let backup = try writer.perform {
+                try DataBackup.make(
+                    of: source,
+                    at: self.directory,
+                    keepsRetained: !self.withoutRetained,
+                    // A node can name any directory, so that directory is read with the node's own permissions.
+                    reader: socket.isRestricted && !writer.isRestricted ? socket : nil
+                )
+            }
+            if var invitation {
+                // This shows `restore` that the settings were made with this backup.
+                invitation.directory = DataSummary(of: backup.path).originID
+                try InviteCommand.write(invitation.encoded(), to: "\(backup.path)/\(DataBackup.settingsName)")
                 DurableFile.syncDirectoryIfPossible(backup.path)
             }
             let report = Report(node: backup.node, path: backup.path, bytes: backup.bytes)
-            try self.options.show(report, text: Self.text(backup))
+            try self.options.show(
+                report,
+                text: Self.text(backup, isOwnedByRoot: geteuid() == 0 && !writer.isRestricted)
+            )
         } catch let error as BackupError {
             try NodeCommandOptions.fail("\(error)".escaped)
         }
     }
 
-    private func querySource() throws -> String {
+    /// The settings to include. A copy of another backup keeps that backup's settings.
+    private func settings() throws -> Invitation? {
+        if self.withSettings {
+            return try Invitation.collect(from: SiteLayout(directory: self.settingsDirectory?.path))
+        }
+        guard let source = self.source, !PathAccess.isUntrusted(source) else { return nil }
+        let summary = DataSummary(of: source)
+        // A directory has an ID once a node has used it.
+        return summary.id == nil ? try Invitation.stored(inBackup: source, summary) : nil
+    }
+
+    /// - Returns: the running node's data directory, and the permissions for its control socket.
+    private func querySource() throws -> (String, PathAccess) {
+        // If the node exits meanwhile, report an error instead of being killed by SIGPIPE.
+        signal(SIGPIPE, SIG_IGN)
+        let client: ControlClient
         let response: DataRequest.Response
-        do {
-            response = try self.options.send(DataRequest())
-        } catch let status as ExitCode {
-            Output.write("To back up a stopped node, use --data DIR.\n", to: STDERR_FILENO)
-            throw status
+        do throws(ControlFailure) {
+            client = try NodeFinder(wanted: self.options.node).find()
+            response = try client.send(DataRequest())
+        } catch {
+            let reason = "\(error)".split(separator: "\n").joined(separator: "\n")
+            try NodeCommandOptions.fail("\(reason)\nTo back up a stopped node, use --data DIR.")
         }
         do throws(ControlFailure) {
-            return try response.found()
+            return (try response.found(), PathAccess(to: client.path))
         } catch {
             try NodeCommandOptions.fail("\(error)".escaped)
         }
     }
 
-    private static func text(_ backup: DataBackup) -> String {
+    private static func text(_ backup: DataBackup, isOwnedByRoot: Bool) -> String {
         let path = backup.path.escaped
         let lines = [
             "Backed up \(backup.node.escaped) to \(path) (\(StatusText.bytes(backup.bytes)))",
@@ -116,6 +140,6 @@ struct BackupCommand: ParsableCommand {
         // Root has made the copy, so a service's user cannot read it.
         let owner =
             "The backup is owned by root. If the node runs as another user, make that user the owner of the copies."
-        return (lines + (geteuid() == 0 ? [owner] : [])).map { "\($0)\n" }.joined()
+        return (lines + (isOwnedByRoot ? [owner] : [])).map { "\($0)\n" }.joined()
     }
 }

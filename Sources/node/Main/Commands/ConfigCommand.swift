@@ -75,7 +75,9 @@ struct ConfigCommand: AsyncParsableCommand {
     }
 
     private func checkSettings(_ invocation: Invocation, for account: Account?) async throws {
-        let settings: Settings = try invocation.settings()
+        let settings = try Settings(arguments: invocation.arguments, environment: invocation.environment) { path in
+            try PathAccess(to: path).perform { try ConfigurationFile.text(path) }
+        }
         Output.write(settings.table, to: STDOUT_FILENO)
         for warning in settings.warnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         try settings.requireNoProblems()
@@ -90,8 +92,7 @@ struct ConfigCommand: AsyncParsableCommand {
             if settings.lacksListeners { throw NodeError.noListeners }
             try await process.check()
             // The systemd unit lets the service's user open ports below 1024, so check the ports as root.
-            try account?.resign()
-            try await process.checkListeners()
+            try await process.checkListeners { try account?.resign() }
         }
         log.finish()
         Output.write("The settings are valid.\n", to: STDERR_FILENO)
@@ -112,7 +113,7 @@ struct ConfigCommand: AsyncParsableCommand {
         do throws(TextFile.Failure) {
             try account.assume()
         } catch {
-            try NodeCommandOptions.fail("cannot switch to user \(name): \(error)")
+            try NodeCommandOptions.fail("\(error)")
         }
         return account
     }

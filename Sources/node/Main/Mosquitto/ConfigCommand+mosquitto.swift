@@ -25,8 +25,8 @@ extension ConfigCommand {
             guard access(target, F_OK) != 0 else {
                 try NodeCommandOptions.fail("\(target) already exists; delete it or choose another file")
             }
-            do throws(TextFile.Failure) {
-                try AtomicFile.replace(target, with: translation.yaml)
+            do {
+                try PathAccess(to: target).perform { try AtomicFile.replace(target, with: translation.yaml) }
             } catch {
                 try NodeCommandOptions.fail("cannot write \(target): \(error)")
             }
@@ -50,7 +50,7 @@ extension MosquittoTranslation {
     /// - Throws: the exit status 1, after printing why the file cannot be converted.
     init(reading path: String, isImported: Bool) throws {
         let files = MosquittoFiles(
-            text: { try FileText.decodeLarge(FileContents.read($0, bytesMax: $1)) },
+            text: { try FileText.decodeLarge(PathAccess.read($0, bytesMax: $1)) },
             names: Self.names(in:)
         )
         do {

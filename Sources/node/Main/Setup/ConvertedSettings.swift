@@ -1,3 +1,4 @@
+import Dunlin
 import Support
 
 #if canImport(Glibc)
@@ -25,7 +26,7 @@ struct ConvertedSettings {
         _ given: [String: [String]],
         _ layout: SiteLayout,
         force: Bool
-    ) async throws {
+    ) throws {
         self.plan = FilePlan(layout)
         self.yaml = SettingsText(translation.yaml)
         // The service has its own data directory, and logs to the journal.
@@ -36,7 +37,7 @@ struct ConvertedSettings {
         for (key, values) in given.sorted(by: { $0.key < $1.key }) {
             self.environment.setVariable(key, to: values.joined(separator: ","))
         }
-        try await self.copyUnreadable(self.trialSettings([]).inputFiles)
+        try self.copyUnreadable(self.trialSettings([]).inputFiles)
         if !force, let old: SettingsText = try SiteLayout.text(layout.settingsFile).map(SettingsText.init),
             old.lines.first == self.yaml.lines.first, old.text != self.yaml.text
         {
@@ -62,9 +63,9 @@ struct ConvertedSettings {
 
     /// Plans copies of the files that the service cannot read. The other files stay in place, so that renewed
     /// certificates and new passwords take effect.
-    private mutating func copyUnreadable(_ paths: [String]) async throws {
+    private mutating func copyUnreadable(_ paths: [String]) throws {
         let layout: SiteLayout = self.plan.layout
-        let unreadable: [String]? = try await layout.account?.perform {
+        let unreadable: [String]? = try layout.account?.perform {
             paths.filter {
                 !$0.hasPrefix("/") || Self.hiddenFolders.contains(where: $0.hasPrefix) || access($0, R_OK) != 0
             }

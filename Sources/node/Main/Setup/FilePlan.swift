@@ -134,9 +134,13 @@ struct FilePlan {
         if stat(directory, &status) == 0 { chmod(directory, status.st_mode & 0o7777 | S_IXOTH) }
     }
 
-    private func write(_ file: File) throws(SystemCallError) {
+    private func write(_ file: File) throws {
         let directory: String = Self.parent(of: file.path)
         try self.makeDirectory(directory, file.access)
+        try PathAccess(inside: directory).perform { try self.write(file, in: directory) }
+    }
+
+    private func write(_ file: File, in directory: String) throws(SystemCallError) {
         let draft: String = file.path + ".partial"
         unlink(draft)
         let descriptor: CInt = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
@@ -159,7 +163,7 @@ struct FilePlan {
         DurableFile.syncDirectoryIfPossible(directory)
     }
 
-    func makeDirectory(_ path: String, _ access: Access) throws(SystemCallError) {
+    func makeDirectory(_ path: String, _ access: Access) throws {
         guard path != "/" else { return }
         let isInside: Bool = path.hasPrefix(self.layout.directory + "/") && path != self.layout.dataDirectory
         let parent: String = Self.parent(of: path)
@@ -171,9 +175,9 @@ struct FilePlan {
             return
         }
         let (user, group, mode): (uid_t, gid_t, mode_t) = self.permissions(access == .ownerOnly ? .nodeReads : access)
-        guard mkdir(path, 0o700) == 0, chown(path, user, group) == 0, chmod(path, mode | (mode & 0o444) >> 2) == 0
-        else {
-            throw .last
+        try PathAccess(inside: parent).perform {
+            guard mkdir(path, 0o700) == 0, chown(path, user, group) == 0, chmod(path, mode | (mode & 0o444) >> 2) == 0
+            else { throw SystemCallError.last }
         }
     }
 

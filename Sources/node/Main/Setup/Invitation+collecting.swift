@@ -27,8 +27,9 @@ extension Invitation {
         let hosts: [String] = settings.options.cluster.join.map(\.host)
         let members: MembersRequest.Response? = SiteServices(layout: layout, settings: settings).send(MembersRequest())
         let data = DataSummary(of: layout.dataDirectory)
+        let name = try settings.options.cluster.name ?? Self.checked(nodeName: members?.node ?? data.node)
         var invitation = Invitation(
-            node: settings.options.cluster.name ?? members?.node ?? data.node ?? ClusterNode.defaultName(bind: nil),
+            node: name ?? ClusterNode.defaultName(bind: nil),
             address: hosts.isEmpty ? nil : hosts.first(where: network.has) ?? network.addresses.first,
             environment: try Self.environment(of: invocation, layout, SettingCatalogue(settings.options))
         )

@@ -17,9 +17,6 @@ struct Invitation: Codable, Equatable {
         var content: Data
     }
 
-    /// The file's name in a backup.
-    static let backupName: String = "invitation"
-
     private static let formatPrefix: String = "dunlin-invitation "
     private static let formatLine: String = Self.formatPrefix + "1"
 
@@ -80,11 +77,12 @@ struct Invitation: Codable, Equatable {
         let body: ArraySlice<String> = lines.prefix { !$0.contains(" ") }
         guard let bytes: [UInt8] = Base64.decode(body.joined()),
             lines.dropFirst(body.count).first == Self.checksumLine(of: bytes),
-            let invitation: Invitation = try? JSONDecoder().decode(Invitation.self, from: Data(bytes))
+            var invitation: Invitation = try? JSONDecoder().decode(Invitation.self, from: Data(bytes))
         else { throw SetupError("the invitation is truncated or corrupt; \(advice)") }
         guard invitation.files.allSatisfy({ Self.isAllowed(name: $0.name) }) else {
             throw SetupError("the invitation names a file outside the settings directory; do not trust its source")
         }
+        invitation.members = invitation.members.filter { Self.isPlain(nodeName: $0.value) }
         return invitation
     }
 
@@ -94,6 +92,20 @@ struct Invitation: Codable, Equatable {
         let parts: [Substring] = name.split(separator: "/", omittingEmptySubsequences: false)
         return name.allSatisfy(\.isASCII) && SiteLayout.isPlain(name) && parts.first != "data"
             && !parts.contains { ["", ".", ".."].contains($0) }
+    }
+
+    /// Whether a name stays one quoted value in `dunlin.env`. Names that a node reports or stores need this check,
+    /// because the service's user chooses them. A combining character could hide a quote.
+    static func isPlain(nodeName: String) -> Bool {
+        "\"\(nodeName)\"".allSatisfy {
+            $0.unicodeScalars.count == 1 && !$0.isNewline && $0.unicodeScalars.allSatisfy { $0.value >= 0x20 }
+        }
+    }
+
+    /// Returns a name that a node has reported or stored, if it is plain.
+    static func checked(nodeName: String?) throws(SetupError) -> String? {
+        guard let nodeName, !Self.isPlain(nodeName: nodeName) else { return nodeName }
+        throw SetupError("the node's name \(nodeName.escaped) has unusual characters; set DUNLIN_NAME in dunlin.env")
     }
 
     /// The member's own settings.

@@ -37,6 +37,9 @@ struct InviteCommand: ParsableCommand {
                 "the invitation is a secret; pipe it to \"join -\", or give a file name, or - to show it"
             )
         }
+        if let file = self.file, file != "-" {
+            try SiteLayout.requireTrusted(file, otherwise: "choose another directory")
+        }
         let invitation: Invitation = try Invitation.collect(from: SiteLayout(directory: self.directory?.path))
         guard invitation.address != nil else {
             throw SetupError(

@@ -54,6 +54,7 @@ struct JoinCommand: ParsableCommand {
             given[entry.key] = entry.values.first
         }
         let layout = try SiteLayout(directory: self.setup.directory?.path)
+        if self.file != "-" { try SiteLayout.requireTrusted(self.file) }
         let text: String = FileText.decode(self.file == "-" ? Self.readInput() : try SiteLayout.read(self.file))
         let host = try JoiningHost(Invitation.decode(text), layout, given: given)
         guard !host.otherHosts.isEmpty || self.setup.noStart else {

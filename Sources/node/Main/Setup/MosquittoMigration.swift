@@ -18,6 +18,7 @@ struct MosquittoMigration {
     private let options: MigrationOptions
 
     init(_ path: String, _ layout: SiteLayout, _ setup: SetupOptions, _ options: MigrationOptions) throws {
+        try SiteLayout.requireTrusted(path)
         self.translation = try MosquittoTranslation(reading: path, isImported: true)
         self.layout = layout
         self.setup = setup
@@ -38,7 +39,7 @@ struct MosquittoMigration {
         guard try self.layout.invocation().settings().options.cluster.join.isEmpty else {
             throw SetupError("this host belongs to a cluster; use \"\(ProgramName.current) import\" instead")
         }
-        let converted = try await ConvertedSettings(self.translation, given, self.layout, force: self.setup.force)
+        let converted = try ConvertedSettings(self.translation, given, self.layout, force: self.setup.force)
         try self.review(converted)
         let log: LogStream = try converted.trialSettings([]).options.output.beginLogging(format: .text)
         log.set(.text, .error)
@@ -85,9 +86,14 @@ struct MosquittoMigration {
     private func readData(_ log: LogStream, isFinal: Bool) throws -> OfflineImport {
         var database: String? = self.translation.databaseFile
         if let path: String = database, access(path, F_OK) != 0, errno == ENOENT {
-            guard !isFinal, path.hasPrefix("/") else {
+            // mosquitto does not create the folder. If that is missing, the path is probably one inside a container.
+            let folder = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
+            guard !isFinal, path.hasPrefix("/"), access(folder, F_OK) == 0 else {
                 throw SetupError(
-                    "\(path.escaped) does not exist; set persistence_location to its absolute folder, or persistence to false"
+                    """
+                    \(path.escaped) does not exist; set persistence_location to its absolute folder on this host, or \
+                    persistence to false
+                    """
                 )
             }
             report("\(path.escaped) does not exist yet. mosquitto saves it when it stops.")
@@ -155,6 +161,6 @@ struct MosquittoMigration {
             try await step.run(isDryRun: false, plan.settings(adding:))
             try AtomicFile.replace(self.receiptFile, with: line)
         }
-        if let account: Account = self.layout.account { try await account.perform(work) } else { try await work() }
+        if let account: Account = self.layout.account { try await account.performAsync(work) } else { try await work() }
     }
 }

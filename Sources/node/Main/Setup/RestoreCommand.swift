@@ -26,13 +26,15 @@ struct RestoreCommand: ParsableCommand {
         }
         let layout = try SiteLayout(directory: self.setup.directory?.path)
         let source = SiteLayout.absolute(self.backup)
-        guard let node = DataSummary(of: source).node else {
+        let summary = DataSummary(of: source)
+        guard let node = summary.node else {
+            let place = PathAccess.isUntrusted(source) ? ", in a place that only root can write to" : ""
             throw SetupError(
-                "\(source.escaped) is not a readable backup; give the directory that \"backup\" has created"
+                "\(source.escaped) is not a readable backup; give the directory that \"backup\" has created\(place)"
             )
         }
         guard source != layout.dataDirectory else { throw SetupError("that is the data directory, not a backup") }
-        let invitation = try SiteLayout.text("\(source)/\(Invitation.backupName)").map(Invitation.decode)
+        let invitation = try Invitation.stored(inBackup: source, summary)
         let host = try invitation.map { try JoiningHost($0, layout, given: [:]) }
         guard host?.isRestoring != false else {
             throw SetupError(
@@ -69,7 +71,7 @@ struct RestoreCommand: ParsableCommand {
     /// Installs the backup. The settings are written before the data, so that no node can serve the data without them.
     private func replaceData(with source: String, _ plan: FilePlan, _ services: SiteServices, hasKey: Bool) throws {
         let layout = plan.layout
-        var keeping: Set<String> = [Invitation.backupName]
+        var keeping: Set<String> = []
         if try hasKey || SiteLayout.text(layout.clusterKeyFile) != nil { keeping.insert(SiteLayout.clusterKeyName) }
         let data = DataReplacement(in: layout.dataDirectory, keeping: keeping)
         try plan.makeDirectory(layout.dataDirectory, .nodeWrites)

@@ -1,4 +1,5 @@
 import Dunlin
+import DunlinClientCommands
 import Support
 
 #if canImport(FoundationEssentials)
@@ -48,7 +49,11 @@ struct SiteLayout {
             self.dataDirectory = "/var/lib/dunlin"
             self.service = try InstalledService.find()
         }
-        if let data: String = try self.invocation().settings().value(of: "data") { self.dataDirectory = data }
+        for path in [self.directory, self.environmentFile, self.keepalivedFile] { try Self.requireTrusted(path) }
+        let invocation = try self.invocation()
+        let named = try Settings(arguments: invocation.arguments, environment: invocation.environment) { _ in "" }
+        try Self.requireTrusted(named.options.config?.path ?? self.settingsFile)
+        if let data: String = try invocation.settings().value(of: "data") { self.dataDirectory = data }
     }
 
     func path(_ name: String) -> String { "\(self.directory)/\(name)" }
@@ -79,9 +84,20 @@ struct SiteLayout {
         return "/" + whole.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
     }
 
+    /// Throws if root would take settings from a path, or leave secrets at one, that the service's user can change.
+    static func requireTrusted(_ path: String, otherwise alternative: String? = nil) throws(SetupError) {
+        guard PathAccess.isUntrusted(path) else { return }
+        throw SetupError(
+            """
+            the user \(Account.serviceName) can change \(path.escaped), so root does not trust it with settings; \
+            \(alternative ?? "check its content, and let only root write to it and to the directories above it")
+            """
+        )
+    }
+
     static func read(_ path: String) throws(SetupError) -> [UInt8] {
         do {
-            return try FileContents.read(path)
+            return try PathAccess.read(path)
         } catch {
             throw SetupError("cannot read \(path.escaped): \(error)")
         }
