@@ -16,6 +16,7 @@ protocol EditableSettings {
 struct ExistingSettings: EditableSettings {
     private let current: Settings
     private let path: String
+    private let originalText: String
     private var yaml: SettingsText
     private var environment: SettingsText
     /// The new values by key. An empty array removes the setting.
@@ -31,6 +32,7 @@ struct ExistingSettings: EditableSettings {
         // A settings file that has been deleted is written anew.
         guard text != nil || current.options.config == nil else { return nil }
         (self.current, self.path, self.yaml) = (current, path, SettingsText(text ?? ""))
+        self.originalText = text ?? ""
         self.environment = SettingsText(try SiteLayout.text(layout.environmentFile) ?? "")
     }
 
@@ -53,18 +55,45 @@ struct ExistingSettings: EditableSettings {
         var changes = self.changes
         for (key, value) in host where self.current.given(key) != value { changes[key] = [value] }
         var edits: [(line: Int, values: [String])] = []
+        var editedKeys: [String] = []
         for (key, values) in changes.sorted(by: { $0.key < $1.key }) {
             switch self.current.sources[key] {
-            case .file(_, let line?): edits.append((line - 1, values))
+            case .file(_, let line?):
+                edits.append((line - 1, values))
+                editedKeys.append(key)
             case nil where self.current.options.config != nil && !SettingsText.hostKeys.contains(key):
-                yaml.append("\(key): \(SettingsText.yaml(values))")
+                yaml.addKey(key, values: values)
+                editedKeys.append(key)
             default: environment.setVariable(key, to: values.isEmpty ? nil : values.joined(separator: ","))
             }
         }
         for (line, values) in edits.sorted(by: { $0.line > $1.line }) { yaml.setValue(onLine: line, to: values) }
-        if self.current.options.config != nil { try plan.add(self.path, yaml.text) }
+        if !editedKeys.isEmpty { try self.requireValid(yaml, afterEditing: editedKeys) }
+        if self.current.options.config != nil {
+            // A file without edits keeps its line endings, so that it does not count as changed.
+            let isUnchanged = yaml.lines == SettingsText(self.originalText).lines
+            try plan.add(self.path, isUnchanged ? self.originalText : yaml.text)
+        }
         try plan.add(plan.layout.environmentFile, environment.text, .ownerOnly)
         try self.verify(plan.settings(), changes)
+    }
+
+    /// Refuses edits that have damaged the file, because the parser's errors would describe a text that the operator
+    /// has never seen. A file in braces is refused even if it still parses, because it may no longer be JSON.
+    private func requireValid(_ yaml: SettingsText, afterEditing keys: [String]) throws(SetupError) {
+        let catalogue = SettingCatalogue(self.current.options)
+        func isValid(_ text: String) -> Bool {
+            ConfigurationFile.read(text, path: self.path, catalogue).problems.isEmpty
+        }
+        guard SettingsText(self.originalText).isInBraces || !isValid(yaml.text) && isValid(self.originalText) else {
+            return
+        }
+        throw SetupError(
+            """
+            cannot edit \(keys.joined(separator: ", ")) in \(self.path), so nothing was changed; rewrite the file with \
+            one "key: value" per line and without braces or anchors, or make the change by hand
+            """
+        )
     }
 
     /// Checks that the edits have worked. They change whole lines, which is not enough for every form of YAML, nor for

@@ -43,7 +43,25 @@ struct SettingsText {
         return values.count == 1 ? list : "[\(list)]"
     }
 
-    mutating func append(_ line: String) { self.lines.append(line) }
+    /// The index of the line on which the YAML document's content begins; nil if it is empty.
+    private var firstContentLine: Int? {
+        self.lines.firstIndex { !"#%".contains(Self.content(of: $0).first ?? "#") }
+    }
+
+    /// A line without its indentation, and without the `---` that may begin a YAML document.
+    private static func content(of line: String) -> Substring {
+        line.trimmingPrefix("---").drop(while: \.isWhitespace)
+    }
+
+    /// Whether the whole YAML document is in braces, as JSON is.
+    var isInBraces: Bool { self.firstContentLine.map { Self.content(of: self.lines[$0]).hasPrefix("{") } ?? false }
+
+    /// Adds a top-level key at the end of the YAML document, with the same indentation as the first key.
+    mutating func addKey(_ key: String, values: [String]) {
+        let indentation = self.firstContentLine.map { self.lines[$0].prefix(while: \.isWhitespace) } ?? ""
+        let end = self.lines.firstIndex { $0.prefix { !$0.isWhitespace } == "..." } ?? self.lines.count
+        self.lines.insert("\(indentation)\(key): \(Self.yaml(values))", at: end)
+    }
 
     /// Replaces the YAML value whose key is on a line, and keeps the comments. An empty array removes the key too.
     mutating func setValue(onLine index: Int, to values: [String]) {
