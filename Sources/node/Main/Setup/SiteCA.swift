@@ -35,6 +35,17 @@ struct SiteCA {
             self.validity = certificate.notValidBefore...max(certificate.notValidBefore, certificate.notValidAfter)
         }
 
+        /// The names in the order in which a certificate lists them. webpki 0.22 stops at the first DNS name that it
+        /// considers malformed, such as an IPv4 address or `*.lan`, so ordinary names come first.
+        var orderedNames: [GeneralName] {
+            func rank(_ name: GeneralName) -> Int {
+                guard case .dnsName(let text) = name else { return 3 }
+                if text.split(separator: ".").last?.allSatisfy(\.isNumber) == true { return 2 }
+                return text.hasPrefix("*") ? 1 : 0
+            }
+            return self.names.sorted { (rank($0), "\($0)") < (rank($1), "\($1)") }
+        }
+
         var seconds: Double { self.validity.upperBound.timeIntervalSince(self.validity.lowerBound) }
 
         /// Whether the certificate lists one of the addresses or names. A listed name may have a domain appended.
@@ -114,7 +125,7 @@ struct SiteCA {
         let name = try DistinguishedName { CommonName("Dunlin site CA \(suffix)") }
         self.certificate = try Certificate(
             version: .v3,
-            serialNumber: Certificate.SerialNumber(),
+            serialNumber: Self.newSerialNumber(),
             publicKey: self.key.publicKey,
             notValidBefore: Scope.always.lowerBound,
             notValidAfter: Scope.always.upperBound,
@@ -134,7 +145,8 @@ struct SiteCA {
         Self.parse(text).map { self.key.publicKey.isValidSignature($0.signature, for: $0) } ?? false
     }
 
-    /// Adds the files of the CA and of this host. A certificate that already has the scope is kept.
+    /// Adds the files of the CA and of this host. A certificate that already has the scope, with its names in
+    /// the right order, is kept.
     ///
     /// - Parameter sharedKey: the key of the site's other hosts. Without it, this host keeps its key.
     func add(
@@ -149,7 +161,10 @@ struct SiteCA {
         var scope = scope
         scope.names = Scope.includingAddressTexts(scope.names)
         var text: String = try SiteLayout.text(certificatePath) ?? ""
-        if Scope(ofCertificate: text) != scope || !self.hasIssued(text) || Self.parse(text)?.publicKey != key.publicKey
+        let old = Self.parse(text)
+        let oldNames = (try? old?.extensions.subjectAlternativeNames).map(Array.init)
+        if oldNames != scope.orderedNames || Scope(ofCertificate: text)?.validity != scope.validity
+            || old?.publicKey != key.publicKey || !self.hasIssued(text)
         {
             text = try self.issue(to: host, key, scope).serializeAsPEM().pemString + "\n"
         }
@@ -163,7 +178,7 @@ struct SiteCA {
         let own: SubjectKeyIdentifier? = try self.certificate.extensions.subjectKeyIdentifier
         return try Certificate(
             version: .v3,
-            serialNumber: Certificate.SerialNumber(),
+            serialNumber: Self.newSerialNumber(),
             publicKey: key.publicKey,
             notValidBefore: scope.validity.lowerBound,
             notValidAfter: scope.validity.upperBound,
@@ -174,12 +189,17 @@ struct SiteCA {
                 // A device without elliptic curves encrypts the session's secret with the RSA key.
                 Critical(KeyUsage(digitalSignature: true, keyEncipherment: key.kind == .rsa))
                 try ExtendedKeyUsage([.serverAuth])
-                SubjectAlternativeNames(scope.names.sorted { "\($0)" < "\($1)" })
+                SubjectAlternativeNames(scope.orderedNames)
                 SubjectKeyIdentifier(hash: key.publicKey)
                 AuthorityKeyIdentifier(keyIdentifier: own?.keyIdentifier)
             },
             issuerPrivateKey: self.key.value
         )
+    }
+
+    /// A random serial number. RFC 5280 (4.1.2.2) allows 20 bytes, including the one that DER may add for the sign.
+    private static func newSerialNumber() -> Certificate.SerialNumber {
+        Certificate.SerialNumber(bytes: Certificate.SerialNumber().bytes.suffix(19))
     }
 
     /// The first certificate of a chain; nil if there is none.
