@@ -71,6 +71,8 @@ package actor BridgeService {
         self.phase = .released
         self.membershipObserver.take()?.cancel()
         self.pollTimer.take()?.cancel()
+        // The latest poll may be too old to show that a peer is stopping as well.
+        if self.bridges.values.contains(where: \.mayHaveHealthWill) { await self.refreshPeers() }
         await self.stop(Array(self.bridges.values))
         // Nothing may use the event loops after the node has stopped.
         await self.lastReload?.value
@@ -337,8 +339,11 @@ package actor BridgeService {
     private func beginStopping(_ bridge: ManagedBridge) {
         guard let runner: BridgeRunner = bridge.runner, bridge.stopping == nil else { return }
         bridge.hasStarted = false
+        let hasSuccessor: Bool =
+            self.phase == .released
+            && self.peers.peers(of: bridge.name).contains { $0.currentReport?.isEligible == true }
         bridge.stopping = Task {
-            await runner.stop()
+            await runner.stop(hasSuccessor: hasSuccessor)
             bridge.runner = nil
             bridge.stopping = nil
             self.requestPoll()

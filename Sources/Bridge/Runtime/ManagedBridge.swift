@@ -27,6 +27,13 @@ final class ManagedBridge {
 
     var name: String { self.plan.configuration.name }
 
+    /// Whether this node has a connection whose will may go to the health topic.
+    var mayHaveHealthWill: Bool {
+        let configuration: BridgeConfiguration = self.plan.configuration
+        return self.runner?.status.isConnected == true && configuration.healthTopic != nil
+            && configuration.stateTopic == nil
+    }
+
     func report(isEligible: Bool, session: BridgeSessionStatus?, now: NIODeadline) -> PlacementReport {
         let status: BridgeRunnerStatus? = self.runner?.status
         let failure: TimeAmount = now - (status?.networkFailingSince ?? now)

@@ -175,6 +175,36 @@ import Testing
         #expect(rig.toRemote() == [self.state("short", 32_768)])
     }
 
+    @Test(
+        "a bridge that another node takes over sends a warning instead of its will, even if its window is full",
+        arguments: [false, true]
+    )
+    func aHandoffReplacesTheHealthWillWithAWarning(isWindowFull: Bool) throws {
+        let rig = try SpliceRig {
+            $0.healthTopic = "state"
+            $1.hasHealthWill = true
+            $1.remote.properties.receiveMaximum = 1
+        }
+        if isWindowFull { rig.fromLocal(self.message("out/a", 1)) }
+        _ = rig.toRemote()
+        rig.stop(handoffTime: "now")
+        rig.advance(.seconds(1))
+        let warning = String(decoding: OfflineHealth.handoff(time: "now"), as: UTF8.self)
+        #expect(rig.toRemote() == [self.state(warning, isWindowFull ? 0 : 32_768), .disconnect(Disconnect())])
+    }
+
+    @Test("a stopping bridge leaves its will in force if the warning exceeds the remote broker's size limit")
+    func aHandoffKeepsTheHealthWillIfTheWarningIsTooLarge() throws {
+        let rig = try SpliceRig {
+            $0.healthTopic = "state"
+            $1.hasHealthWill = true
+            $1.remote.properties.maximumPacketSize = 100
+        }
+        rig.stop(handoffTime: "now")
+        #expect(rig.toRemote() == [])
+        #expect(rig.ending == .stopped)
+    }
+
     @Test("a stopping bridge completes its open message exchanges and starts no new ones")
     func stoppingFinishesHandshakesAndStartsNoOthers() throws {
         let rig = try SpliceRig { settings, _ in settings.stateTopic = "state" }

@@ -103,8 +103,8 @@ final class SpliceRig {
         self.collect()
     }
 
-    func stop() {
-        self.splice.stop(now: self.now)
+    func stop(handoffTime: String? = nil) {
+        self.splice.stop(handoffTime: handoffTime, now: self.now)
         self.collect()
     }
 

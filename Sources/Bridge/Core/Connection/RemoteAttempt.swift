@@ -53,7 +53,7 @@ package struct RemoteAttempt: Equatable, Sendable {
         if let topic: String = configuration.stateTopic {
             connect.will = Will(topic: topic, payload: Array("0".utf8), qos: self.stateQoS, retain: self.retainsState)
         } else if self.hasHealthWill, let topic = configuration.healthTopic {
-            let payload = OfflineHealth.payload(time: time)
+            let payload = OfflineHealth.will(time: time)
             connect.will = Will(topic: topic, payload: payload, qos: self.stateQoS, retain: self.retainsState)
         }
         if connect.version == .v5, configuration.sessionExpirySeconds > 0 {

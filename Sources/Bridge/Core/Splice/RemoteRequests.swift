@@ -144,6 +144,21 @@ struct RemoteRequests {
         if !self.deferIfSuspect(.health, .health, effects.memory.refusals) { self.send(.health, &flow, &effects) }
     }
 
+    /// Sends a health message at once, before the bridge disconnects.
+    ///
+    /// - Returns: false if it was not sent, because the remote broker might refuse it.
+    mutating func publishLastHealth(
+        _ payload: [UInt8],
+        _ flow: inout OutgoingFlow,
+        _ effects: inout SpliceEffects
+    ) -> Bool {
+        self.setHealth([payload], limits: flow.limits, &effects)
+        guard self.isHealthDue, effects.memory.refusals.trialTime(of: .health) == nil else { return false }
+        self.isHealthDue = false
+        self.send(.health, &flow, &effects)
+        return true
+    }
+
     private static func report(_ message: Publish?, _ setting: String, _ reason: String, _ effects: inout SpliceEffects)
     {
         guard let message, effects.memory.reportedRefusals.insert(setting).inserted else { return }

@@ -48,14 +48,17 @@ package struct Splice {
     private var isRemoteWritable: Bool = true
     /// The number of remote packets that have required a response since the remote socket became full.
     private var responsesWhileFull: Int = 0
-    private let hasHealthWill: Bool
+    /// The remote broker must publish the will even after a graceful stop, or the site would still appear healthy.
+    private var needsWill: Bool
+    /// The health message that takes the place of the will, because another node is going to run the bridge.
+    private var handoffHealth: [UInt8]?
 
     package init(plan: BridgePlan, setup: SpliceSetup, memory: SpliceMemory, now: NIODeadline) {
         var memory: SpliceMemory = memory
         memory.suspectsMessage = false
         // Without a state topic, the will of the previous connection may have replaced the health message.
         if !setup.remote.sessionPresent || plan.configuration.stateTopic == nil { memory.confirmedHealth = nil }
-        self.hasHealthWill = setup.hasHealthWill
+        self.needsWill = setup.hasHealthWill
         memory.poison.onConnected()
         memory.refusals.onConnected(now: now)
         memory.throttle.recover(now: now)
@@ -286,8 +289,11 @@ package struct Splice {
     }
 
     /// Begins a graceful disconnection, which ends the splice within a second.
-    package mutating func stop(now: NIODeadline) {
+    ///
+    /// - Parameter handoffTime: the system time in ISO 8601 if another node is going to run the bridge; otherwise nil.
+    package mutating func stop(handoffTime: String? = nil, now: NIODeadline) {
         guard !self.isStopping, self.beginEvent(at: now) else { return }
+        if self.needsWill { self.handoffHealth = handoffTime.map(OfflineHealth.handoff) }
         self.phase = .draining
         self.phaseDeadline = now + Self.phaseTimeout
         self.finishEvent()
@@ -551,11 +557,14 @@ package struct Splice {
                 return
             }
             self.requests.publishState("0", &self.outgoing, &self.effects)
+            if let payload = self.handoffHealth {
+                self.needsWill = !self.requests.publishLastHealth(payload, &self.outgoing, &self.effects)
+            }
             self.phase = .closing
         }
         guard isOverdue || self.outgoing.reservedSlots == 0 else { return }
-        // DISCONNECT would discard the will, so the stopped site would still appear healthy.
-        if !self.hasHealthWill {
+        // DISCONNECT discards the will.
+        if !self.needsWill {
             ShortPackets.writeDisconnect(version: self.effects.version, into: &self.effects.remote.buffer)
         }
         self.effects.end(.stopped)

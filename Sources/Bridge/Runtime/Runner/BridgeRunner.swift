@@ -42,9 +42,11 @@ package final class BridgeRunner: Sendable {
 
     /// Disconnects gracefully and sets the state topics to `0`. This takes up to three seconds if the remote broker is
     /// unresponsive.
-    package func stop() async {
+    ///
+    /// - Parameter hasSuccessor: another node is going to run the bridge, so the site is not reported as disconnected.
+    package func stop(hasSuccessor: Bool = false) async {
         // This fails only if the loop has shut down.
-        try? await self.context.eventLoop.flatSubmit { self.shell().stop() }.get()
+        try? await self.context.eventLoop.flatSubmit { self.shell().stop(hasSuccessor: hasSuccessor) }.get()
         await self.context.reporter.waitUntilPublished()
     }
 

@@ -45,6 +45,8 @@ final class RunnerShell {
     private static let contestInterval: TimeAmount = .seconds(5)
     private static let linger: TimeAmount = .seconds(1)
 
+    private static var systemTime: String { Date.ISO8601FormatStyle(includingFractionalSeconds: true).format(Date()) }
+
     private let context: Context
     private var phase: Phase = .due
     private var local: LocalConnection?
@@ -97,11 +99,15 @@ final class RunnerShell {
         return started.futureResult
     }
 
-    func stop() -> EventLoopFuture<Void> {
+    func stop(hasSuccessor: Bool) -> EventLoopFuture<Void> {
         if let stopped { return stopped.futureResult }
         let stopped: EventLoopPromise<Void> = self.context.eventLoop.makePromise()
         self.stopped = stopped
-        if case .spliced(let shell) = self.phase { shell.stop() } else { self.end() }
+        if case .spliced(let shell) = self.phase {
+            shell.stop(handoffTime: hasSuccessor ? Self.systemTime : nil)
+        } else {
+            self.end()
+        }
         return stopped.futureResult
     }
 
@@ -189,8 +195,7 @@ final class RunnerShell {
         }
         let attempt: RemoteAttempt = self.schedule.attempt
         let isClean: Bool = self.recovery.needsCleanStart(isPaired: session.isPaired) && !self.remoteSession.isDiscarded
-        let time = Date.ISO8601FormatStyle(includingFractionalSeconds: true).format(Date())
-        let connect = attempt.connect(self.plan.configuration, forcesCleanStart: isClean, time: time)
+        let connect = attempt.connect(self.plan.configuration, forcesCleanStart: isClean, time: Self.systemTime)
         let handshake: RemoteHandshake = RemoteHandshake(
             to: attempt.server,
             connect: connect,

@@ -96,8 +96,8 @@ final class SpliceShell {
         self.apply()
     }
 
-    func stop() {
-        self.splice.stop(now: .now())
+    func stop(handoffTime: String?) {
+        self.splice.stop(handoffTime: handoffTime, now: .now())
         self.apply()
     }
 
