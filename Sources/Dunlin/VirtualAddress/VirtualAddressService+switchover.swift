@@ -83,7 +83,8 @@ extension VirtualAddressService {
             metadata: ["peer": "\(partner)"]
         )
         await self.broker.finishExchanges(onlyAtVirtualAddress: true)
-        await self.broker.disconnectVirtualClients()
+        await self.broker.beginVirtualAddressMove()
+        defer { self.broker.endVirtualAddressMove() }
         try await Task.sleep(for: Self.disconnectTime)
         self.release.request()
         let deadline = NIODeadline.now() + Self.moveTimeMax

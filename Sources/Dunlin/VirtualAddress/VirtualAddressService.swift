@@ -49,7 +49,7 @@ final class VirtualAddressService: Sendable {
     func start(on node: StatusCollector, onChange: @escaping @Sendable () async -> Void) async {
         self.release.clear()
         self.broker.observeClients(at: self.address.bytes) { [weak self] number, endpoint in
-            self?.changeFeed { $0.update(number, to: endpoint) }
+            self?.changeFeed { $0.record(number, endpoint: endpoint) }
         }
         let watch = InterfaceWatch { [changes = self.interfaceChanges.continuation] in changes.yield() }
         self.state.withLock { ($0.watch, $0.onChange, $0.lastCheck) = (watch, onChange, .now()) }

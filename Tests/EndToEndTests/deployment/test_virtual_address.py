@@ -4,6 +4,7 @@ The tests share one pair. The one that destroys a gateway comes last.
 """
 
 import collections
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -149,6 +150,48 @@ def test_a_switchover_duplicates_nothing(pair):
         assert pair.holder() is standby
     assert report["holder"] == name(standby)
     assert [client["state"] for client in report["clients"]] == ["returned"] * 5
+
+
+def test_clients_that_reconnect_at_once_log_in_only_at_the_new_holder(pair):
+    holder, release_file = pair.holder(), "/var/lib/dunlin/release-address"
+    attempts = collections.Counter()
+    logins, connections, is_done = collections.Counter(), {}, threading.Event()
+
+    def stay_connected(client_id):
+        while not is_done.wait(0.002):
+            attempts[client_id] += 1
+            # An attempt during the move ends with an error, or without CONNACK.
+            with contextlib.suppress(OSError), pair.open() as raw:
+                raw.send(wire.connect(client_id, version=4, flags=0xC2, rest=wire.text(USER) + wire.text(PASSWORD)))
+                if raw.packet() == (wire.CONNACK, b"\0\0"):
+                    connections[client_id] = raw
+                    logins[client_id] += 1
+                    raw.packet()
+
+    client_ids = [f"quick{number}" for number in range(5)]
+    threads = [threading.Thread(target=stay_connected, args=(client_id,)) for client_id in client_ids]
+    for thread in threads:
+        thread.start()
+    try:
+        until(lambda: len(logins) == len(client_ids), "the clients connect")
+        # The directory keeps the node from releasing the address until every client has tried to reconnect.
+        holder.run(f"mkdir {release_file}")
+        with concurrent.futures.ThreadPoolExecutor() as executor:
+            switchover = executor.submit(holder.run, "dunlin switchover --json")
+            until(lambda: all(attempts[each] > 2 or logins[each] > 1 for each in client_ids), "the clients try again")
+            holder.run(f"rmdir {release_file}; echo 1 >{release_file}")
+            report = json.loads(switchover.result())
+        until(lambda: min(logins.values()) >= 2, "the clients get CONNACK again")
+    finally:
+        is_done.set()
+        holder.run(f"rm -df {release_file}")
+        for raw in list(connections.values()):
+            with contextlib.suppress(OSError):
+                raw.socket.shutdown(socket.SHUT_RDWR)
+        for thread in threads:
+            thread.join()
+    assert [client["state"] for client in report["clients"]] == ["returned"] * len(client_ids)
+    assert logins == dict.fromkeys(client_ids, 2)
 
 
 def test_a_planned_stop_refuses_no_connection_and_duplicates_nothing(pair):

@@ -9,6 +9,8 @@ struct VirtualAddressState: Sendable {
     let bytes: [UInt8]
     let onChange: @Sendable (_ number: UInt64, VirtualClient.Endpoint?) -> Void
     var isHeld: Bool = false
+    /// The address is about to move to another host, so new connections to it are closed at once.
+    var isMoving: Bool = false
 }
 
 extension Broker {
@@ -46,13 +48,22 @@ extension Broker {
     }
 
     /// Disconnects the clients of the virtual address. They reconnect to the same address, so no server is named.
-    package func disconnectVirtualClients() async {
+    ///
+    /// Until `endVirtualAddressMove` is called, new connections to the address are closed before their login. A client
+    /// that reconnected here would be cut off without notice a moment later.
+    package func beginVirtualAddressMove() async {
+        self.shared.virtualAddress.withLock { $0?.isMoving = true }
         for index in self.shards.indices {
             _ = await self.query(index) { shard in
                 shard.beginTick()
                 for connection in shard.virtualConnections { connection.disconnect(.serverShuttingDown) }
             }
         }
+    }
+
+    /// Accepts clients at the virtual address again, whether or not it has moved.
+    package func endVirtualAddressMove() {
+        self.shared.virtualAddress.withLock { $0?.isMoving = false }
     }
 }
 
@@ -67,7 +78,9 @@ extension Connection {
             Self.ipv4Bytes(self.context?.channel.localAddress) == state.bytes
         else { return }
         self.isAtVirtualAddress = true
+        // Even a connection that is closed at once is reported, because the address may move before the client notices.
         state.onChange(self.number, self.endpoint)
+        if state.isMoving { self.closeAfterSetup() }
     }
 
     func announceEndAtVirtualAddress() {

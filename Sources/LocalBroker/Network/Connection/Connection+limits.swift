@@ -12,7 +12,11 @@ extension Connection {
         self.admission = AdmissionTicket(entering: self.shard.shared.admission, through: self.listener)
         guard self.admission?.limit == .accept else { return }
         self.shard.note(.accept, self.metadata)
-        // Closing is deferred until the channel has been set up, because the listener would otherwise report an error.
+        self.closeAfterSetup()
+    }
+
+    /// Closes a new connection once its channel has been set up, because the listener would otherwise report an error.
+    func closeAfterSetup() {
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.eventLoop.execute { bound.value.close() }
     }

@@ -28,6 +28,8 @@ package struct PeerChangeFeed<Key: Hashable & Sendable, Value: Sendable>: Sendab
         self.pageSize = pageSize
     }
 
+    package subscript(key: Key) -> Value? { self.entries[key] }
+
     /// - Parameter value: nil to remove the entry.
     /// - Parameter isFinal: whether the entry leaves the list with this value, so that a later restart omits it.
     package mutating func update(_ key: Key, to value: Value?, isFinal: Bool = false) {

@@ -15,20 +15,38 @@ package struct AddressUpdate: ControlRequest, Equatable {
     /// Connections are identified by their numbers.
     package var opened: [UInt64: VirtualClient.Endpoint] = [:]
     package var closed: [UInt64] = []
+    /// The endpoints of the closed connections, some of which were too short to be reported as opened. Release 0.6.0
+    /// does not send them.
+    package var closedEndpoints: [VirtualClient.Endpoint]?
 }
 
 extension AddressUpdate {
+    package struct Connection: Sendable {
+        var endpoint: VirtualClient.Endpoint
+        var isOpen: Bool
+    }
+
     /// The open connections to the virtual address, by their numbers.
-    package typealias Feed = PeerChangeFeed<UInt64, VirtualClient.Endpoint>
+    package typealias Feed = PeerChangeFeed<UInt64, Connection>
 
     package init(_ page: Feed.Page, node: String, isHeld: Bool) {
+        let closed = page.changed.filter { !$0.value.isOpen }
         self.init(
             node: node,
             isHeld: isHeld,
             isFirst: page.isFirst,
-            opened: page.changed,
-            closed: page.removed.sorted()
+            opened: page.changed.compactMapValues { $0.isOpen ? $0.endpoint : nil },
+            closed: closed.keys.sorted(),
+            closedEndpoints: closed.values.map(\.endpoint)
         )
+    }
+}
+
+extension PeerChangeFeed where Key == UInt64, Value == AddressUpdate.Connection {
+    /// - Parameter endpoint: nil if the connection has ended.
+    package mutating func record(_ number: UInt64, endpoint: VirtualClient.Endpoint?) {
+        guard let known = endpoint ?? self[number]?.endpoint else { return }
+        self.update(number, to: Value(endpoint: known, isOpen: endpoint != nil), isFinal: endpoint == nil)
     }
 }
 

@@ -39,7 +39,7 @@ struct AddressUpdateTests {
     @Test("a node sends its partner all connections to the virtual address in pages, and afterwards only changes")
     func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
-        for number in 1...1200 { feed.update(UInt64(number), to: client(UInt64(number)).endpoint) }
+        for number in 1...1200 { feed.record(UInt64(number), endpoint: client(UInt64(number)).endpoint) }
         #expect(feed.takePages().isEmpty)
         feed.restart(for: "gw2")
         #expect(self.deliver(&feed, to: &partner) == 3)
@@ -58,9 +58,9 @@ struct AddressUpdateTests {
     func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         feed.restart(for: "gw2")
-        for number: UInt64 in [1, 2] { feed.update(number, to: client(number).endpoint) }
+        for number: UInt64 in [1, 2] { feed.record(number, endpoint: client(number).endpoint) }
         _ = self.deliver(&feed, to: &partner)
-        feed.update(1, to: nil)
+        feed.record(1, endpoint: nil)
         if isUpdateLost {
             _ = feed.takePages()
             feed.restart(for: "gw2")
@@ -68,6 +68,17 @@ struct AddressUpdateTests {
         _ = self.deliver(&feed, to: &partner)
         #expect(self.ports(partner, afterSeconds: 29) == [1, 2])
         #expect(self.ports(partner, afterSeconds: 30) == [2])
+    }
+
+    @Test("a node remembers its partner's connection that opened and closed between two updates for 30 seconds")
+    func aBriefConnectionIsWokenForAWhile() {
+        var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
+        feed.restart(for: "gw2")
+        feed.record(1, endpoint: client(1).endpoint)
+        feed.record(1, endpoint: nil)
+        _ = self.deliver(&feed, to: &partner)
+        #expect(self.ports(partner, afterSeconds: 29) == [1])
+        #expect(self.ports(partner, afterSeconds: 30) == [])
     }
 }
 
@@ -116,5 +127,25 @@ struct VirtualAddressTests {
         #expect(report.clients.map(\.seconds) == [1.5, 1.5, 1.5, nil])
         #expect(report.returnedCount == 3)
         #expect(report.text.contains("gone"))
+    }
+
+    @Test(
+        "if one of two clients with the same user and address returns with a new ID, the report names the other one",
+        arguments: [
+            (("historian", 1), ("mqttjs_1f0c", 1), "mqttjs_77ab"),
+            (("historian", 3), ("mqttjs_1f0c", 0), "mqttjs_77ab"),
+            (("auto-11", 1), ("auto-22", 0), "auto-33"), (("auto-11", 0), ("auto-22", 1), "auto-33"),
+            (("auto-11", 2), ("auto-22", 1), "auto-33"),
+        ] as [((String, Int), (String, Int), String)]
+    )
+    func aReportNamesTheMissingOneOfTwoClients(gone: (String, Int), back: (String, Int), newID: String) {
+        let before = [client(1, id: gone.0, subscriptions: gone.1), client(2, id: back.0, subscriptions: back.1)]
+        var report = SwitchoverReport(.init(node: "a", partner: "b", address: "10.0.0.100", clients: before))
+        // The client is seen before it subscribes, after it has subscribed, and after it has left again.
+        report.observe([client(3, id: newID)], elapsedMilliseconds: 1000)
+        report.observe([client(3, id: newID, subscriptions: back.1)], elapsedMilliseconds: 1250)
+        report.observe([], elapsedMilliseconds: 1500)
+        #expect(report.clients.map(\.state) == [.missing, .returned])
+        #expect(report.clients.map(\.seconds) == [nil, 1])
     }
 }
