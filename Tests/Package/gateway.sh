@@ -1,18 +1,13 @@
 #!/usr/bin/env bash
 # Runs keepalived with the packaged gateway files, in the bare system. The argument is the PID of a running node.
-set -Eeuo pipefail
-trap 'echo "failed: $BASH_COMMAND" >&2; cat /keepalived.log >&2' ERR
+# shellcheck source=Tests/Package/common.sh
+. /common.sh
+trap '[ $? = 0 ] || cat /keepalived.log >&2' EXIT
 node=$1
 examples=/usr/share/doc/dunlin/examples/gateway
 touch /keepalived.log
 
-logged() {
-    local deadline=$((SECONDS + 30))
-    until grep -q "$1" /keepalived.log; do
-        [ $SECONDS -lt $deadline ]
-        sleep 0.2
-    done
-}
+logged() { wait_until "keepalived has logged '$1'" grep -q "$1" /keepalived.log; }
 
 mapfile -t variables < <(grep '^DUNLIN_' $examples/dunlin.env)
 env "${variables[@]}" dunlin config | grep DUNLIN_JOIN
@@ -34,4 +29,5 @@ kill -CONT "$node"
 kill $!
 wait $!
 ip link delete eth0
+expect_no_warnings "$(cat /keepalived.log)"
 echo "keepalived's priority follows the node's readiness."

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# What scripts/test-package does in the bare system. There is no systemd, so the node is started as its unit says.
-set -Eeuo pipefail
-trap 'echo "failed: $BASH_COMMAND" >&2' ERR
+# Installs, upgrades and removes the package in a bare system. Without systemd, the node is started as its unit says.
+# shellcheck source=Tests/Package/common.sh
+. /common.sh
 unit=/lib/systemd/system/dunlin.service
 enabled=/etc/systemd/system/multi-user.target.wants/dunlin.service
 export DEBIAN_FRONTEND=noninteractive
@@ -79,4 +79,3 @@ apt-get purge -qq -y dunlin
 [ ! -e /etc/logrotate.d/dunlin ]
 [ ! -L $enabled ]
 [ -s /var/lib/dunlin/dunlin.db ]
-echo "The package is fine."
