@@ -117,6 +117,7 @@ def test_root_takes_no_settings_from_files_that_the_service_user_can_change(host
     assert host.run(f"find {DATA} ! -user dunlin") == ""
 
 
+@pytest.mark.full
 def test_an_invitation_in_the_data_directory_reaches_no_backup_and_reverts_no_setting(host):
     host.run(f"find {DATA} -mindepth 1 -delete; cp -r {VAULT}/first/. {DATA}; chown -R dunlin: {DATA}")
     host.run(f"dunlin init --force --no-start --mqtt-port 1883\n{START}dunlin backup {VAULT}/second")
