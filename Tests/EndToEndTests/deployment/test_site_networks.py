@@ -32,7 +32,7 @@ DROPPED_SEGMENTS = {"ACKs": "tcp flags == ack tcp window 1024", "SYN-ACKs": "tcp
 
 
 def wait_for_one_holder(hosts):
-    until(lambda: hosts[0].attempt("dunlin check --strict").returncode == 0, "the pair has no alert")
+    until(lambda: hosts[0].attempt("dunlin check --wait 1").returncode == 0, "the replicas are in sync")
     until(lambda: sum(host.has_address(VIRTUAL) for host in hosts) == 1, "one host has the virtual address")
     return next(host for host in hosts if host.has_address(VIRTUAL))
 
