@@ -238,6 +238,10 @@ extension ClusterSimulation {
         case startBesidePromotion
         /// As `startBesidePromotion`, but the node learns of the promoted replica while it waits for stored routes.
         case promotionFoundAtStartup
+        /// As `startBesidePromotion`, but the node finds the promoted replica's host only after it has accepted clients.
+        case promotionFoundAfterStartup
+        /// As `startBesidePromotion`, but the table is delayed for longer than the node waits for it.
+        case promotionOutlastsStartup
 
         /// Whether the script simulates several minutes, which needs the optimized build.
         var isLong: Bool {
@@ -246,6 +250,9 @@ extension ClusterSimulation {
             default: false
             }
         }
+
+        /// Whether the script reproduces a loss that has not been fixed.
+        var isKnownFailure: Bool { self == .promotionFoundAfterStartup || self == .promotionOutlastsStartup }
 
         var replicas: Int {
             switch self {
@@ -265,7 +272,9 @@ extension ClusterSimulation {
                 true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
-            case .startBesidePromotion, .promotionFoundAtStartup: true
+            case .startBesidePromotion, .promotionFoundAtStartup, .promotionFoundAfterStartup,
+                .promotionOutlastsStartup:
+                true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
@@ -322,7 +331,9 @@ extension ClusterSimulation {
                 .unannouncedConnection:
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
-            case .startBesidePromotion, .promotionFoundAtStartup: .all
+            case .startBesidePromotion, .promotionFoundAtStartup, .promotionFoundAfterStartup,
+                .promotionOutlastsStartup:
+                .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,

@@ -4,10 +4,10 @@
 /// Scripts in which a node starts while a subscriber's session exists only in a promoted replica. The primary has
 /// restarted, so the starting node can learn the subscription only from that replica's subscription table.
 extension ClusterSimulation {
-    func startBesidePromotedReplica(_ roles: Roles) {
+    func startBesidePromotedReplica(_ roles: Roles, stallSeconds: UInt64) {
         guard let promotion = self.leaveSessionInPromotedReplica(roles) else { return }
         let node = self.addNode()
-        self.stallPromotedReplica(at: roles.replicaNode)
+        self.stallPromotedReplica(at: roles.replicaNode, seconds: stallSeconds)
         self.start(node)
         self.publishAfterStartup(of: node, thenAdopt: promotion, roles)
     }
@@ -35,6 +35,28 @@ extension ClusterSimulation {
         self.publishAfterStartup(of: node, thenAdopt: promotion, roles)
     }
 
+    /// The node publishes before it finds the host, while the two are linking, and while it lacks only the table.
+    func findPromotedReplicaAfterStartup(_ roles: Roles) {
+        guard let promotion = self.leaveSessionInPromotedReplica(roles) else { return }
+        let node = self.addNode()
+        self.membership.delayedNews = [node.index, roles.replicaNode.index]
+        self.startAndWait(node)
+        let publisher = self.join(node, isPersistent: false)
+        self.sendAndWait(3, by: publisher)
+        self.stallPromotedReplica(at: roles.replicaNode)
+        self.membership.delayedNews = []
+        self.membership.updateAllViews(fast: true)
+        for _ in 0..<40 {
+            self.send(1, by: publisher)
+            self.runUntilViolation(milliseconds: 3)
+        }
+        self.wait("the node knows of the promoted replica") {
+            node.process?.failover.hasPromotedReplica(promotion) == true
+        }
+        self.runUntilViolation(milliseconds: 2_000)
+        self.publishAfterStartup(of: node, thenAdopt: promotion, roles)
+    }
+
     /// - Returns: the process whose replica is promoted; nil after a violation.
     private func leaveSessionInPromotedReplica(_ roles: Roles) -> NodeID? {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
@@ -51,9 +73,9 @@ extension ClusterSimulation {
         return process
     }
 
-    /// The stall outlasts a starting node's first sync, but not its wait for a failover.
-    private func stallPromotedReplica(at host: VirtualNode) {
-        host.promotedReplicaLoop?.pausedUntil = self.time.now + 7 * FaultHistory.second
+    /// By default, the stall outlasts a starting node's first sync, but not its wait for a failover.
+    private func stallPromotedReplica(at host: VirtualNode, seconds: UInt64 = 7) {
+        host.promotedReplicaLoop?.pausedUntil = self.time.now + seconds * FaultHistory.second
     }
 
     private func publishAfterStartup(of node: VirtualNode, thenAdopt process: NodeID, _ roles: Roles) {
