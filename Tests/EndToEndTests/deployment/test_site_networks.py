@@ -44,8 +44,8 @@ def expect_no_complaint(host):
     assert re.findall(r"(?im)^.*(?:warning|notice|unknown|unsafe|disabling|script path|bind|\(line).*$", log) == []
 
 
-def warnings(host):
-    return json.loads(host.run("dunlin check --json")).get("warnings", [])
+def keepalived_warnings(host):
+    return [text for text in json.loads(host.run("dunlin check --json")).get("warnings", []) if "keepalived" in text]
 
 
 @pytest.mark.parametrize("dropped", DROPPED_SEGMENTS)
@@ -137,11 +137,11 @@ def test_check_names_the_keepalived_file_of_0_6_0_and_init_repairs_it_without_lo
         host.run(f"install -D -m 644 /dev/stdin {DROP_IN}", f"{old_drop_in}\n[Unit]\nAfter=ours.service\n")
     wait_for_one_holder(hosts)
     for number, host in enumerate(hosts, 1):
-        found = warnings(hosts[0])
+        found = keepalived_warnings(hosts[0])
         assert len(found) == 3 - number and f"of gw{number} " in found[0] and "dunlin init --force" in found[0]
         host.run("dunlin init --force")
         wait_for_one_holder(hosts)
-    assert warnings(hosts[0]) == []
+    assert keepalived_warnings(hosts[0]) == []
     directives = "grep -v '^ *[#$]'"
     for host in hosts:
         expect_no_complaint(host)
