@@ -155,12 +155,6 @@ struct ClusterSimulationTests {
         let skipped = Self.seeds == [1, 2, 3] && count == 2 ? 1 : 0
         for seed in Self.seeds.prefix(count).dropFirst(skipped) {
             let simulation = try ClusterSimulation(seed: seed, profile: script.profile, script: script)
-            if script.isKnownFailure {
-                withKnownIssue("a promoted replica's sessions miss messages until its subscription table arrives") {
-                    if let wrong = Self.run(simulation, profile: script.rawValue) { Issue.record("\(wrong)") }
-                }
-                continue
-            }
             guard let wrong = Self.run(simulation, profile: script.rawValue) else { continue }
             let trace = try Self.trace(seed, script.profile, script: script)
             Issue.record("DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(trace)")

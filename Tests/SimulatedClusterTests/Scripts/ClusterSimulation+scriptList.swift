@@ -251,9 +251,6 @@ extension ClusterSimulation {
             }
         }
 
-        /// Whether the script reproduces a loss that has not been fixed.
-        var isKnownFailure: Bool { self == .promotionFoundAfterStartup || self == .promotionOutlastsStartup }
-
         var replicas: Int {
             switch self {
             case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck, .arrivalBetweenRestarts, .jobsForEmptyNode: 0

@@ -247,10 +247,25 @@ extension FailoverCoordinator {
         self.core.promotedReplicas[process].map { !$0.isOver && !$0.notice.mayBeStale } ?? false
     }
 
-    /// Whether a member that has returned has not accepted this node's link yet. Its former sessions may be in a
-    /// promoted replica that is not known here, so their routes are still needed.
+    /// Whether a member that has returned has not accepted this node's link yet, or may host unknown sessions. Sessions
+    /// may then be in a promoted replica whose table this node lacks, so the old routes are still needed.
     func keepsOldRoutes(of peer: LinkPeer) -> Bool {
         peer.outgoing.connects == 0 && peer.outgoing.primary == nil && self.hasReplicas(peer.name)
+            || self.mayHostUnknownSessions(peer)
+    }
+
+    /// Whether a member has yet to announce its promoted replicas, or the table of one has not arrived. The member's own
+    /// table arrives earlier, and does not include their subscriptions.
+    func mayHostUnknownSessions(_ peer: LinkPeer) -> Bool {
+        !peer.hasAnnouncedState && self.hasReplicas(peer.name)
+            || self.promotedPeers(at: peer.name).contains { $0.incoming?.isTableCurrent != true }
+    }
+
+    /// The running promoted replicas in a member's process that are peers of this node.
+    func promotedPeers(at host: String) -> [LinkPeer] {
+        self.core.promotedReplicas.values.filter { $0.host == host && !$0.isOver }.compactMap {
+            self.hub.peers[$0.notice.node.name]
+        }
     }
 
     /// Gives the backlog of a member's previous process to its promoted replica, if the member restarted before this

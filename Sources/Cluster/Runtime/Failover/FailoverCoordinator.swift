@@ -264,8 +264,8 @@ final class FailoverCoordinator {
             }
     }
 
-    /// The promoted replicas that are peers, but whose subscription tables have not arrived. There are no stored routes
-    /// to a promoted replica, so its sessions may miss messages until then.
+    /// The promoted replicas that are peers, but whose subscription tables have not arrived. Until then, the outbox covers
+    /// their sessions only if this node has a data directory, and does not cover their share groups.
     var promotedReplicasWithoutTables: Set<NodeID> {
         let nodes: [NodeID] = self.promotedReplicas.values.filter { !$0.isOver }.map(\.notice.node)
         // Check `isTableCurrent`, because a table that has not begun to arrive also counts as complete.

@@ -54,7 +54,7 @@ final class OutboxCoordinator {
     private let sender: OutboxSender
     private let router: OutboxRouter
     private(set) var routes: StoredRoutes
-    private(set) lazy var routeExchange: RouteExchange = RouteExchange(self, hub: self.hub)
+    private(set) lazy var routeExchange: RouteExchange = RouteExchange(self, failover: self.failover)
     private var lanes: [OutboxLane] = []
     private var formerSessions: [FormerSessions] = []
     private var markers = HeldMarkers()
@@ -111,9 +111,17 @@ final class OutboxCoordinator {
     }
 
     private func useStoredRoutes(for peer: LinkPeer) {
-        guard peer.incoming?.isTableCurrent != true, self.members.roster[peer.name]?.state == .active else { return }
-        peer.oldRoutes = self.routes.all
+        let hasTable = peer.incoming?.isTableCurrent == true
+        guard !hasTable || self.failover.mayHostUnknownSessions(peer), self.members.roster[peer.name]?.state == .active
+        else { return }
+        // A share group that is not in the member's table would take messages from the group's members elsewhere.
+        self.setStoredRoutes(self.routes.all.filter { !hasTable || !$0.isShared }, of: peer)
         self.hub.host.applyRoutes(peer.oldRoutes(besides: peer.table.all), of: peer.outlet)
+    }
+
+    private func setStoredRoutes(_ routes: [TableChange], of peer: LinkPeer) {
+        peer.oldRoutes = routes
+        peer.outlet.lane?.coversPromotedReplicas = !routes.isEmpty && self.failover.mayHostUnknownSessions(peer)
     }
 
     /// A peer's stored routes have been added to this node's.
@@ -154,9 +162,9 @@ final class OutboxCoordinator {
     func onAdded(_ peer: LinkPeer) {
         guard let lane: OutboxLane = self.lanes.first(where: { $0.outlet === peer.outlet }) else { return }
         let lacksBacklog: Bool = lane.member.epoch == Redirection.unknownNode && !lane.isParked
-        if exchange(&lane.isParked, with: false) { peer.oldRoutes = self.routes.all }
         if lane.member.name == peer.name { lane.member.epoch = peer.epoch }
         lane.activate()
+        if exchange(&lane.isParked, with: false) { self.setStoredRoutes(self.routes.all, of: peer) }
         if self.returningMember.take()?.name == peer.name, lacksBacklog {
             lane.mergeWait = MergeWait(now: self.hub.loop.now)
             self.failover.broker?.delaysForMerges = true
@@ -346,6 +354,7 @@ final class OutboxCoordinator {
         self.assignSegments()
         for lane in self.lanes where lane.isActive {
             lane.gaps = gaps
+            if self.hub.peers[lane.outlet.name]?.oldRoutes.isEmpty == true { lane.coversPromotedReplicas = false }
             self.reviewMergeWait(of: lane)
             if lane.hasRoom { lane.endDiversionIfCaughtUp() }
             self.queue.storage.setStoring(lane.outlet.isAbsent || lane.outlet.isDiverted, for: lane.outlet.slot)

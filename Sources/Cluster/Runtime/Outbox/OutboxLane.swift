@@ -11,6 +11,8 @@ final class OutboxLane: OutletBacking {
     private struct Batch {
         var position: UInt64
         var records: ByteBuffer
+        /// The lane covered promoted replicas when it got the messages.
+        var isCovered: Bool
     }
 
     let outlet: PeerOutlet
@@ -20,6 +22,9 @@ final class OutboxLane: OutletBacking {
     /// The links have no state for the member, so all of its messages are diverted.
     var isParked: Bool = false
     var isLinked: Bool = false
+    /// The member's routes are the stored ones, and it may host promoted replicas whose tables have not arrived. Its
+    /// confirmation then does not show that every session has a message, so each message is stored for redirection.
+    var coversPromotedReplicas: Bool = false
     /// While it is set, messages are diverted and stay in the outbox.
     var mergeWait: MergeWait?
     /// The cluster's gaps, as of the last review.
@@ -52,6 +57,11 @@ final class OutboxLane: OutletBacking {
 
     private var linkBytes: Int { self.sent.reduce(self.unstoredBytes) { $0 + $1.bytes } }
 
+    /// The process whose former sessions accept the redirection of a segment.
+    private func addressee(isCovered: Bool) -> NodeID {
+        isCovered ? NodeID(name: self.member.name, epoch: Redirection.unknownNode) : self.member
+    }
+
     // MARK: The outlet
 
     func onTaken(_ records: ByteBuffer) {
@@ -60,6 +70,7 @@ final class OutboxLane: OutletBacking {
         // Store the records now, because no publisher waits for a will, so nothing else would cause a will to be
         // stored.
         if self.outlet.isAbsent, self.outlet.awaitedUntil == nil { self.storeTracked() }
+        if self.coversPromotedReplicas { self.storeTracked() }
         // Divert messages at three quarters of the link's limit. Backpressure begins earlier, at half of that limit.
         if self.linkBytes > self.linkBytesMax / 4 * 3 {
             self.storeTracked()
@@ -85,7 +96,8 @@ final class OutboxLane: OutletBacking {
     }
 
     func storeDiverted(_ records: ByteBuffer) {
-        let progress = SegmentProgress(for: self.member, .queued(isLate: self.outlet.isAbsent), missed: self.gaps)
+        let addressee = self.addressee(isCovered: self.coversPromotedReplicas)
+        let progress = SegmentProgress(for: addressee, .queued(isLate: self.outlet.isAbsent), missed: self.gaps)
         self.queue.append(records, progress, lane: self)
     }
 
@@ -95,13 +107,19 @@ final class OutboxLane: OutletBacking {
         records.moveReaderIndex(forwardBy: self.storedPendingBytes)
         self.storedPendingBytes = pending.readableBytes
         self.lastPosition = self.outlet.appended
-        self.unstored.append(Batch(position: self.lastPosition, records: records))
+        self.unstored.append(
+            Batch(position: self.lastPosition, records: records, isCovered: self.coversPromotedReplicas)
+        )
         self.unstoredBytes += records.readableBytes
     }
 
     private func storeTracked() {
         while let batch: Batch = self.unstored.popFirst() {
-            let progress = SegmentProgress(for: self.member, .sent(through: batch.position), missed: [])
+            let progress = SegmentProgress(
+                for: self.addressee(isCovered: batch.isCovered),
+                .sent(through: batch.position),
+                missed: batch.isCovered ? self.gaps : []
+            )
             guard let segment: OutboxSegment = self.queue.append(batch.records, progress, lane: self) else { continue }
             if self.sent.last !== segment { self.sent.append(segment) }
         }
@@ -164,6 +182,7 @@ final class OutboxLane: OutletBacking {
 
     /// Stops storing the outlet's messages, and detaches the lane's segments so that they are assigned again.
     func deactivate() {
+        self.coversPromotedReplicas = false
         self.outlet.backing = nil
         self.outlet.isDiverted = false
         self.queue.storage.setStoring(false, for: self.outlet.slot)

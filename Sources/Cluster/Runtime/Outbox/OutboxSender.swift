@@ -106,13 +106,31 @@ final class OutboxSender {
         if OutboxRecords.redirectable(records).readableBytes == 0 { missed = [] }
         guard self.queue.update(segment, { $0.beginRedirection(gaps: missed) }) else { return }
         let redirection = Redirection(failedPrimary: progress.member.epoch, restartedNode: restarted)
-        self.router.redirect(records, redirection, through: Set(peers.map(\.outlet.slot)))
+        self.withoutCover(at: peers) {
+            self.router.redirect(records, redirection, through: Set(peers.map(\.outlet.slot)))
+        }
         if progress.reassignsShares { self.router.reassign(records) }
         self.redirectedBytes += segment.bytes
         self.router.whenStoredOrConfirmed {
             self.redirectedBytes -= segment.bytes
             self.queue.update(segment) { $0.onRedirected(withShares: progress.reassignsShares) }
             self.queue.onChange()
+        }
+    }
+
+    /// Keeps the lanes that cover promoted replicas from storing what `redirect` routes to them. The redirected segment
+    /// already waits for those replicas, and each copy would be redirected and copied again whenever a gap closes.
+    private func withoutCover(at peers: [LinkPeer], _ redirect: () -> Void) {
+        let hosts = peers.filter { $0.outlet.lane?.coversPromotedReplicas == true }
+        for host in hosts {
+            host.outgoing.collect()
+            host.outlet.lane?.coversPromotedReplicas = false
+        }
+        redirect()
+        for host in hosts {
+            host.outgoing.collect()
+            host.outlet.lane?.coversPromotedReplicas = true
+            host.outgoing.drain()
         }
     }
 }

@@ -57,9 +57,15 @@ final class RosterKeeper {
             core.isRecovered($0) ? .recoveredMember($0.name) : .member($0.name)
         }
         let returning: [String] = self.doubted.values.flatMap(\.members).filter { self.hub.peers[$0] == nil }
+        // A host stands for the promoted replicas that it may still announce.
+        let hosts = self.hub.peers.values.filter {
+            $0.outlet.lane?.coversPromotedReplicas == true && self.failover.mayHostUnknownSessions($0)
+        }
         return Set(
             members + (returning + self.hub.stalePeers).map(SegmentProgress.Gap.member)
-                + promotions.map(SegmentProgress.Gap.promotion)
+                + promotions.union(hosts.map { NodeID(name: $0.name, epoch: $0.epoch) }).map(
+                    SegmentProgress.Gap.promotion
+                )
         )
     }
 

@@ -18,15 +18,16 @@ final class RouteExchange {
     private static let frameBytes: Int = 64 << 10
 
     private unowned let outbox: OutboxCoordinator
-    private unowned let hub: LinkHub
+    private unowned let failover: FailoverCoordinator
+    private var hub: LinkHub { self.failover.hub }
     /// The last process of each member whose table has arrived.
     private var tables: [String: UInt64] = [:]
     /// The latest request to each peer that supports these requests.
     private var requests: [String: Request] = [:]
 
-    init(_ outbox: OutboxCoordinator, hub: LinkHub) {
+    init(_ outbox: OutboxCoordinator, failover: FailoverCoordinator) {
         self.outbox = outbox
-        self.hub = hub
+        self.failover = failover
     }
 
     var isWaiting: Bool { self.requests.contains { $1.isPending && self.hub.peers[$0]?.outgoing.isResponsive == true } }
@@ -52,7 +53,9 @@ final class RouteExchange {
         self.tables = self.tables.filter { hub.peers[$0.key] != nil || self.outbox.members.roster[$0.key] != nil }
         self.requests = self.requests.filter { hub.peers[$0]?.incoming?.number == $1.incoming }
         let others = register.map { members.map { NodeID(name: $0.name, epoch: $0.epoch) } + self.unseen(in: $0) } ?? []
-        let unknown = Set((self.outbox.members.missing + others).filter { !self.hasReceivedTable(of: $0) })
+        let unknown = Set(self.outbox.members.missing + others).filter {
+            !self.hasReceivedTable(of: $0) || hub.peers[$0.name].map(self.failover.mayHostUnknownSessions) == true
+        }
         guard self.outbox.isDurable, !unknown.isEmpty else { return }
         for (name, last) in self.requests.sorted(by: { $0.key < $1.key }) {
             guard let link = hub.peers[name]?.outgoing, link.phase == .up,
@@ -68,12 +71,12 @@ final class RouteExchange {
         }
     }
 
-    /// The members that this node knows only from their entries in the register.
+    /// The members in the register that are not peers, and that this node does not know to be active or released.
     private func unseen(in register: MemberRegister) -> [NodeID] {
         register.entries.compactMap { name, entry in
             let isKnown =
                 name == self.hub.configuration.name || self.hub.peers[name] != nil
-                || self.outbox.members.roster[name] != nil
+                || self.outbox.members.roster[name]?.state ?? .idle != .idle
             return isKnown || entry.hasLeft || entry.isForgotten ? nil : NodeID(name: name, epoch: entry.epoch)
         }
     }
@@ -90,7 +93,9 @@ final class RouteExchange {
         }
         if !part.isEmpty { peer.outgoing.send(.membership(.routes(part))) }
         let members = self.outbox.members.roster.all.filter {
-            $0.state == .active && self.hub.peers[$0.node.name]?.persistentRoutes.isEmpty != true
+            let hostsSessions = !self.failover.promotedPeers(at: $0.node.name).isEmpty
+            return $0.state == .active
+                && (hostsSessions || self.hub.peers[$0.node.name]?.persistentRoutes.isEmpty != true)
         }
         peer.outgoing.send(.membership(.routesEnd(members.prefix(OutboxReport.absentMax).map(\.node))))
     }
