@@ -42,39 +42,69 @@ struct StorageSubmission: Sendable {
 /// A QoS 2 message and its receipt must be stored together, or a crash could lose or duplicate the message. Its
 /// receivers, however, may be on other shards than its publisher. Groups can overlap, so the queue releases the longest
 /// prefix of each shard's submissions that splits no group.
+///
+/// Under load, overlapping groups can chain thousands of submissions. Adding one must not examine them all, because the
+/// shards would then fall further behind, and the chain would never end.
 struct SubmissionQueue: Sendable {
+    /// Where a part of a group is. Positions count all submissions that the shard's queue has ever held.
+    private typealias Part = (shard: Int, position: Int)
+
     private var queues: [[StorageSubmission]]
+    /// The position of the first submission in each queue.
+    private var starts: [Int]
+    /// The parts that have arrived, for each group that is held.
+    private var parts: [StorageGroup: [Part]] = [:]
+    private var incomplete: Set<StorageGroup> = []
+    /// How many groups have been examined, for tests of the cost.
+    private(set) var examinedGroups: Int = 0
 
     init(shards: Int) {
         self.queues = Array(repeating: [], count: shards)
+        self.starts = Array(repeating: 0, count: shards)
     }
 
     /// Adds a submission. Returns all that may be stored now, in order.
     mutating func add(_ submission: StorageSubmission, from shard: Int) -> [StorageSubmission] {
         if submission.groups.isEmpty, self.queues[shard].isEmpty { return [submission] }
+        for group in submission.groups {
+            self.parts[group, default: []].append((shard, self.starts[shard] + self.queues[shard].count))
+            if self.parts[group]?.count == group.parts {
+                self.incomplete.remove(group)
+            } else {
+                self.incomplete.insert(group)
+            }
+        }
         self.queues[shard].append(submission)
-        return self.release()
+        guard let counts = self.releasableCounts(afterAddingTo: shard) else { return [] }
+        let released = Self.interleave(zip(self.queues, counts).map { $0[..<$1] })
+        for (shard, count) in counts.enumerated() {
+            self.queues[shard].removeFirst(count)
+            self.starts[shard] += count
+        }
+        for group in released.lazy.flatMap(\.groups) { self.parts[group] = nil }
+        return released
     }
 
-    private mutating func release() -> [StorageSubmission] {
-        var ends = self.queues.map(\.count)
-        while true {
-            var missing: [StorageGroup: Int] = [:]
-            for (queue, end) in zip(self.queues, ends) {
-                for group in queue[..<end].lazy.flatMap(\.groups) { missing[group, default: group.parts] -= 1 }
+    /// How many submissions of each shard may be released.
+    ///
+    /// An incomplete group blocks its submissions and all later ones of their shards, and those block their other groups
+    /// in turn. Only the new submission can have unblocked others, so the search ends as soon as that one is blocked.
+    ///
+    /// - Returns: nil if nothing may be released.
+    private mutating func releasableCounts(afterAddingTo shard: Int) -> [Int]? {
+        var counts = self.queues.map(\.count)
+        var (incomplete, blocked) = (self.incomplete.makeIterator(), ArraySlice<StorageGroup>())
+        while let group = incomplete.next() ?? blocked.popFirst() {
+            self.examinedGroups &+= 1
+            for part in self.parts[group, default: []] {
+                guard part.shard != shard else { return nil }
+                let index = part.position - self.starts[part.shard]
+                guard index < counts[part.shard] else { continue }
+                for submission in self.queues[part.shard][index..<counts[part.shard]] { blocked += submission.groups }
+                counts[part.shard] = index
             }
-            let before = ends
-            for shard in self.queues.indices {
-                let firstIncomplete = self.queues[shard][..<ends[shard]].firstIndex { submission in
-                    submission.groups.contains { missing[$0] != 0 }
-                }
-                ends[shard] = firstIncomplete ?? ends[shard]
-            }
-            if ends == before { break }
         }
-        let released: [StorageSubmission] = Self.interleave(zip(self.queues, ends).map { $0[..<$1] })
-        for shard in self.queues.indices { self.queues[shard].removeFirst(ends[shard]) }
-        return released
+        return counts
     }
 
     /// Orders the shards' submissions so that a session's changes at its new shard follow those at its old one.

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import LocalBroker
@@ -128,5 +129,54 @@ struct SubmissionQueueTests {
         #expect(queue.add(self.submission(1, self.group(1), self.group(2)), from: 0).isEmpty)
         #expect(queue.add(self.submission(2, self.group(1)), from: 1).isEmpty)
         #expect(self.numbers(queue.add(self.submission(3, self.group(2)), from: 2)) == [1, 2, 3])
+    }
+
+    @Test(
+        "a long chain of overlapping groups costs the same for each storage submission, and is passed on when it ends"
+    )
+    func longChain() {
+        var queue = SubmissionQueue(shards: 3)
+        #expect(queue.add(self.submission(0, self.group(1)), from: 0).isEmpty)
+        for number in UInt64(1)..<3_000 {
+            let submission = self.submission(number, self.group(number), self.group(number + 1))
+            #expect(queue.add(submission, from: Int(number % 3)).isEmpty)
+        }
+        #expect(queue.add(self.submission(3_000, self.group(3_000)), from: 0).count == 3_001)
+        #expect(queue.examinedGroups <= 2 * 3_000)
+    }
+
+    @Test("with random groups, exactly those storage submissions are held that depend on an incomplete group")
+    func randomGroups() {
+        var generator = SplitMix64(seed: 1)
+        var queue = SubmissionQueue(shards: 4)
+        var due: [[StorageGroup]] = [[], [], [], []]
+        var held: [(shard: Int, number: UInt64, groups: [StorageGroup])] = []
+        for number in UInt64(1)...500 {
+            let shard = Int.random(in: 0..<4, using: &generator)
+            var submission = self.submission(number)
+            swap(&submission.groups, &due[shard])
+            let others = (0..<4).filter { $0 != shard && Int.random(in: 0..<6, using: &generator) == 0 }
+            if !others.isEmpty {
+                let group = self.group(number, others.count + 1)
+                submission.groups.append(group)
+                for other in others { due[other].append(group) }
+            }
+            held.append((shard, number, submission.groups))
+
+            var (groups, blocked) = (Set(due.joined()), Set<UInt64>())
+            while let next = held.first(where: { each in
+                !blocked.contains(each.number)
+                    && (!groups.isDisjoint(with: each.groups)
+                        || held.contains {
+                            $0.shard == each.shard && $0.number < each.number && blocked.contains($0.number)
+                        })
+            }) {
+                blocked.insert(next.number)
+                groups.formUnion(next.groups)
+            }
+            let expected = held.map(\.number).filter { !blocked.contains($0) }
+            #expect(self.numbers(queue.add(submission, from: shard)).sorted() == expected)
+            held.removeAll { !blocked.contains($0.number) }
+        }
     }
 }
