@@ -226,8 +226,22 @@ struct SessionQueue: Sendable {
         guard next.qos != .exactlyOnce || next.message <= self.storedThrough else { return false }
         guard next.packetID != 0, self.inFlight > 0 else { return true }
         if next.packetID != self.packetID(after: self.entry(self.inFlight - 1).packetID) { self.hasGaps = true }
-        guard self.hasGaps else { return true }
-        return !self.entries.prefix(self.inFlight).contains { $0.packetID == next.packetID && $0.state != .done }
+        return !self.hasGaps || self.isFree(next.packetID)
+    }
+
+    /// Searches the messages in flight for the next message's packet identifier, and clears `hasGaps` if the last gap
+    /// has left them. A client with a backlog would otherwise pay for this search with every message.
+    @inline(never)
+    private mutating func isFree(_ packetID: UInt16) -> Bool {
+        var (expected, isConsecutive) = (self.entry(0).packetID, true)
+        for entry in self.entries.prefix(self.inFlight) {
+            if entry.packetID == packetID, entry.state != .done { return false }
+            isConsecutive = isConsecutive && entry.packetID == expected
+            expected = self.packetID(after: entry.packetID)
+        }
+        // Only a stored queue checks each waiting message for a further gap.
+        if isConsecutive, expected == packetID, self.lastMessage != 0 { self.hasGaps = false }
+        return true
     }
 
     /// Sends the next waiting message: gives it a packet identifier and hands it to `body`.
@@ -522,6 +536,21 @@ struct SessionQueue: Sendable {
         if guess < self.inFlight {
             let index = self.entries.index(self.entries.startIndex, offsetBy: guess)
             if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }
+        }
+        return self.search(packetID, first: first.packetID)
+    }
+
+    /// Finds an entry in flight if the identifiers have gaps. They then usually still increase from the `first` one.
+    @inline(never)
+    private func search(_ packetID: UInt16, first: UInt16) -> CircularBuffer<Entry>.Index? {
+        var range = 0..<self.inFlight
+        while !range.isEmpty {
+            let middle = range.lowerBound + range.count / 2
+            let index = self.entries.index(self.entries.startIndex, offsetBy: middle)
+            let entry = self.entries[index]
+            if entry.packetID == packetID, entry.state != .done { return index }
+            let isBefore = entry.packetID &- first <= packetID &- first
+            range = isBefore ? middle + 1..<range.upperBound : range.lowerBound..<middle
         }
         // Search by offset: an index into a slice of the buffer is not valid in the whole.
         for offset in 0..<self.inFlight {

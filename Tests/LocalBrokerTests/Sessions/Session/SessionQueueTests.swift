@@ -36,6 +36,28 @@ struct SessionQueueTests {
         #expect(queue.unfinishedCount == 3)
     }
 
+    @Test(
+        "a stored queue with a backlog stops searching its messages in flight once a gap in their identifiers has left"
+    )
+    func closedGap() {
+        var queue = self.queue((1...8).map(String.init))
+        for (offset, packetID) in [1, 2, 7, 8, 9, 10, 11, 12].enumerated() {
+            let index = queue.entries.index(queue.entries.startIndex, offsetBy: offset)
+            queue.entries[index].packetID = UInt16(packetID)
+            queue.entries[index].message = UInt64(offset + 1)
+        }
+        queue.lastMessage = 8
+        #expect(self.send(&queue, window: 5).map(\.id) == [1, 2, 7, 8, 9])
+        #expect(queue.onAck(8) == true)
+        #expect(queue.onAck(3) == false)
+        #expect(self.send(&queue, window: 5).map(\.id) == [10])
+        #expect(queue.hasGaps == true)
+        #expect(queue.onAck(1) == true)
+        #expect(queue.onAck(2) == true)
+        #expect(self.send(&queue, window: 5).map(\.id) == [11, 12])
+        #expect(queue.hasGaps == false)
+    }
+
     @Test("a queued QoS 0 message is sent in order, without a packet identifier, and needs no acknowledgement")
     func atMostOnce() {
         var queue = self.queue(["1"])
