@@ -71,10 +71,10 @@ package actor BridgeService {
         self.phase = .released
         self.membershipObserver.take()?.cancel()
         self.pollTimer.take()?.cancel()
-        // The latest poll may be too old to show that a peer is stopping as well.
+        // Poll again, because the latest poll may be too old to show that a peer is stopping as well.
         if self.bridges.values.contains(where: \.mayHaveHealthWill) { await self.refreshPeers() }
         await self.stop(Array(self.bridges.values))
-        // Nothing may use the event loops after the node has stopped.
+        // Wait for the reload and the poll, because nothing may use the event loops after the node has stopped.
         await self.lastReload?.value
         self.needsPoll = false
         await self.polling?.value

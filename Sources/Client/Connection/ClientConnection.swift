@@ -341,8 +341,8 @@ final class ClientConnection: ChannelInboundHandler {
             let status = TCPStatus(of: channel)
             let buffered = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
             self.pingTimeout = PingTimeout(
-                // Under backpressure or behind a proxy, messages that TCP has delivered can still be queued ahead of
-                // PINGREQ.
+                // If the client has been sending, allow at least the keep alive interval. Under backpressure or behind
+                // a proxy, messages that TCP has delivered can still be queued ahead of PINGREQ.
                 isClientIdle ? timeout : max(timeout, self.keepAlive),
                 acknowledgedBytes: status?.acknowledgedBytes ?? 0,
                 undeliveredBytes: (status?.undeliveredBytes ?? 0) + buffered,
@@ -371,7 +371,8 @@ final class ClientConnection: ChannelInboundHandler {
         self.state = .leaving(servedSeconds: Double((NIODeadline.now() - since).nanoseconds) / 1e9)
         self.shell.onDisconnected()
         self.setReading(true)
-        // The write never completes if the server has stopped reading, but a slow link needs time for earlier messages.
+        // Close after a timeout, because the write never completes if the server has stopped reading. The timeout is
+        // long, so that a slow link can send the earlier messages first.
         let timeout: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
         self.closeLater(in: max(timeout, self.keepAlive + self.keepAlive))
         context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in

@@ -43,7 +43,8 @@ struct Connector: Sendable {
             let ending: DisconnectCause = await self.attempt(server, addresses, version, isFirst: isFirst, shell)
             if ending.isWanted || ending.servedSeconds != nil || ending.reference != nil { return ending }
             if let reason = ending.reason, self.configuration.reconnect.ends(after: reason) { return ending }
-            // The failure of the first address that responded is reported, unless a later address may accept MQTT 3.
+            // Report the failure of the first address that responded. A rejected protocol version takes precedence,
+            // because that address may accept MQTT 3.
             let reported: DisconnectCause = ending.isVersionUnknown ? ending : (failure ?? ending)
             guard let address = ending.address, addresses.remove(address) else { return reported }
             failure = reported

@@ -42,8 +42,8 @@ package struct ServerNameCheck {
             if entry.nameType == .dnsName { names.append(String(decoding: Array(entry.contents), as: UTF8.self)) }
             if entry.nameType == .ipAddress { addresses.append(Array(entry.contents)) }
         }
-        // mosquitto uses the common name whenever there is no DNS name. Name constraints do not cover the common name
-        // of a certificate with alternative names, so that case is limited to CAs that the user has chosen.
+        // Like mosquitto, use the common name if there is no DNS name. If the certificate has alternative names, do so
+        // only with CAs that the user has chosen, because name constraints then do not cover the common name.
         let commonNames: [String] = certificate.subjectName.filter { $0.type == .commonName }.map { $0.value }
         if alternatives.isEmpty || self.settings.trustFile != nil {
             if names.isEmpty { names = commonNames }

@@ -22,8 +22,8 @@ public struct MQTTMessages: AsyncSequence, Sendable {
         /// Whether the next message is available without waiting.
         package var hasNext: Bool { !self.ready.isEmpty || self.feed.hasNext }
 
-        /// The next message, if it was already taken from the feed. This avoids `next`, which looks up the task's
-        /// executor.
+        /// The next message, if it was already taken from the feed. This is faster than `next`, which looks up the
+        /// task's executor.
         package mutating func nextReady() -> MQTTMessage? { self.ready.popFirst(self.feed.client) }
 
         /// Returns the next message, or `nil` if the sequence has ended or the task is cancelled.

@@ -54,7 +54,8 @@ extension ClientSession {
         }
         // The server may already have the message, so a failure here does not mean that it was not delivered.
         if qos == .exactlyOnce, entry.isInSession {
-            // A server that has the message discards later ones with this identifier as duplicates until PUBREL.
+            // Send PUBREL to free the identifier. Until then, a server that has the message would discard later
+            // messages with this identifier as duplicates.
             self.inFlight.abandon(entry.packetID)?.settle(.failed(error))
             queue.released(packetID: entry.packetID)
             ShortPackets.write(.pubRel, packetID: entry.packetID, version: negotiated.version, into: &self.output)

@@ -37,8 +37,8 @@ struct InFlightMessages {
     mutating func newPacketID(besides isTaken: (UInt16) -> Bool) -> UInt16 {
         while true {
             self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
-            // Identifiers are assigned in sequence, so after wrapping around, the first one in use is the oldest
-            // message's.
+            // Identifiers are assigned in sequence, so after wrapping around, the first identifier that is still in use
+            // belongs to the oldest message.
             if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID {
                 self.removeSettled()
                 continue

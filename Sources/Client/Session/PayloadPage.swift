@@ -25,7 +25,8 @@ struct PayloadPage {
         return true
     }
 
-    /// Gives the messages their payloads, in memory of exactly their size, and begins a new page.
+    /// Copies the page into a buffer that just fits it, gives each message a slice of that buffer as its payload, and
+    /// begins a new page.
     mutating func distribute(to received: inout MessageBatches) {
         guard !self.payloads.isEmpty else { return }
         let page = ByteBuffer(bytes: self.bytes)

@@ -23,7 +23,8 @@ package struct SpliceMemory: Sendable {
     /// shell reconnects soon.
     package internal(set) var suspectsMessage: Bool = false
 
-    /// The remote broker closes the connection on other messages too, so the shell backs off.
+    /// Whether the remote broker has closed the connection on other messages besides the suspected one. The fault then
+    /// probably lies with that broker, so the shell backs off.
     package var suspectsRemote: Bool { self.suspectsMessage && self.poison.blamesRemote }
     package var seeksWitness: Bool { self.poison.seeksWitness }
 

@@ -6,7 +6,7 @@ struct SpliceThrottle: Sendable {
     private static let full: Int = 10_000
 
     private var share: Int = Self.full
-    /// The message rate that is scaled if none is configured.
+    /// The message rate that was measured when throttling began. It serves as the full rate if none is configured.
     private(set) var measuredRate: Int?
     private(set) var nextRecovery: NIODeadline = .distantFuture
 

@@ -23,7 +23,7 @@ struct StrayReceipts {
         self.deadline = effects.now + .seconds(1)
     }
 
-    /// An ordinary handshake has taken over the identifier.
+    /// Cancels the delayed PUBREL for an identifier that the ordinary QoS 2 exchange now handles.
     mutating func forget(_ packetID: UInt16) {
         if !self.packetIDs.isEmpty { self.packetIDs.remove(packetID) }
     }

@@ -24,7 +24,8 @@ struct RetainedOffers {
 
     mutating func onRemoteRetainedReceived(_ local: LocalConnection) {
         local.link.releaseImportedRetained()
-        // A remote broker that has kept its retained messages lacks only those that were deleted there.
+        // If the remote broker has kept its retained messages, skip the two-way filters. Any message that it lacks on
+        // those topics was deleted there.
         let hasRetained: Bool = local.link.hasRemoteKeptRetained
         local.link.resendRetained(
             filters: exchange(&self.waiting, with: []).filter { !(hasRetained && self.rules.isTwoWay($0)) }

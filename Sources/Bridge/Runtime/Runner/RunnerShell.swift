@@ -305,7 +305,8 @@ final class RunnerShell {
         }
     }
 
-    /// Logs a change of QoS, and stores for later runners whether another copy may have used the remote session.
+    /// Logs a change of QoS, and stores for later runners whether another copy of the local session may have left QoS 2
+    /// identifiers at the remote broker.
     private func recordDoubt() {
         self.contestTimer.take()?.cancel()
         guard self.plan.sendsExactlyOnce, case .spliced(let shell) = self.phase, shell.isSending else { return }
@@ -489,7 +490,7 @@ final class RunnerShell {
         self.deadLetters.close()
         self.reporter.update { $0.isConnected = false }
         self.started?.succeed()
-        // The broker sees the close of the local connection in a task that is already scheduled.
+        // Report the stop in a later task, so that the broker first handles the close of the local connection.
         if let stopped { self.context.eventLoop.execute { stopped.succeed() } }
     }
 }

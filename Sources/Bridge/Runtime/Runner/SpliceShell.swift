@@ -171,7 +171,7 @@ final class SpliceShell {
     private func updateWindow(_ onEvent: (Event) -> Void) {
         let wanted: Int = Demand(&self.splice).window
         guard wanted != self.window, self.splice.ending == nil else { return }
-        // The splice wants a window only when its sweep is finished.
+        // The splice asks for a window only after its `ReleaseSweep`, so the `paired` marker can now be stored.
         guard self.local.session?.maySend == true else { return self.local.update { $0.pair() } }
         self.window = wanted
         self.local.link.setWindow(wanted)

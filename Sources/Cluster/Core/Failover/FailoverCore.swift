@@ -57,12 +57,13 @@ package struct FailoverCore: Sendable {
             RecoveryBranch.outdatedPromotionDismissed.mark()
             return .outdated
         }
-        // An isolated node may have completed a failover from an older replica.
+        // Discard any earlier record, because an isolated node may have completed a failover from an older replica.
         self.failoverRecords[notice.primary.name] = nil
         guard let other = self.promotedReplicas[notice.primary], other.notice.node != notice.node else {
             return .accept
         }
-        // Several replicas in sync all have every acknowledged message, so proof of death decides between them.
+        // With several replicas, prefer the one whose host has proof of the primary's death. Batch numbers matter less,
+        // because every in-sync replica has every acknowledged message.
         func rank(_ notice: PromotionNotice, _ host: String) -> (Int, UInt64, String) {
             (notice.isPrimaryDead && hasSeveralReplicas ? 1 : 0, notice.batch, host)
         }
@@ -214,7 +215,8 @@ package struct FailoverCore: Sendable {
         return Array(members.prefix(AbsentMember.countMax))
     }
 
-    /// The departures whose failovers this node may have forgotten by restarting.
+    /// The members that left before this process started, and have not linked since. This node may have forgotten their
+    /// failovers when it restarted.
     package var earlierDepartures: [AbsentMember] {
         let names: [String] = Array(self.storedDepartures.sorted().prefix(AbsentMember.countMax))
         return names.map { AbsentMember(name: $0, ageSeconds: AbsentMember.unknownAge, hasLeft: true) }

@@ -121,8 +121,8 @@ package struct PromotionCore: Sendable {
     ///
     /// - Parameters:
     ///   - replicas: the primaries of which this node has complete replicas that are not promoted.
-    ///   - doubtful: the primaries of which other nodes may have newer replicas. Their death alone does not justify an
-    ///     immediate promotion.
+    ///   - doubtful: the primaries of which other nodes may have newer replicas. The death of such a primary does not
+    ///     by itself justify an immediate promotion.
     package mutating func decide(replicas: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
         for (primary, absence) in self.absences where now - absence.since > self.settings.absenceMax * 2 {

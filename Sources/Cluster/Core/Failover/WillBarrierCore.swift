@@ -29,7 +29,8 @@ package struct WillBarrierCore: Sendable {
         let deadline: NIODeadline
         /// Peers that have not responded; nil until they are asked.
         var awaited: Set<String>?
-        /// A session received wills from its source, and may since have migrated to a peer that had already responded.
+        /// Whether the barrier must be repeated, because a session had to wait for a backlog from the source of its
+        /// migration. That session may since have migrated to a peer that had already responded.
         var needsRepeat = false
     }
 
@@ -45,9 +46,9 @@ package struct WillBarrierCore: Sendable {
 
     package init() {}
 
-    /// Whether the response to a claim waits for the wills. The response does not wait if the client has already
-    /// recovered its session and is migrating again. The round waits for that migration, so the round and the migration
-    /// would block each other until the timeout.
+    /// Whether the response to a claim waits for the wills. It does not wait if the client has already recovered its
+    /// session and is migrating again. The round waits for that migration, so delaying the response would block both
+    /// until the timeout.
     package func delays(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) -> Bool {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }
