@@ -26,7 +26,8 @@ package struct EMQXRules {
 
     /// - Parameter names: the client's user name and identifier.
     package init(names: [String]) {
-        // A service may build filters from these names. A user named `%c` could then choose whose topics it gets.
+        // A service may build filters from these names, so a user named `%c` could reach another user's topics by
+        // choosing its client identifier. If a name contains a placeholder, filters with placeholders are refused.
         self.allowsPlaceholders = !names.contains { Self.hasPlaceholder($0) }
     }
 

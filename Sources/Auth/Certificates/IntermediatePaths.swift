@@ -33,7 +33,7 @@ package struct IntermediatePaths: Sendable {
             guard let issuer: PeerCertificate = path.last else { continue }
             if path.contains(where: { list.contains($0) }) { revoked.append(issuer) } else { valid.append(issuer) }
         }
-        // A revoked CA is often replaced by one with the same name, so the signature decides.
+        // A revoked CA is often replaced by one with the same name, so identify the issuer by the signature.
         guard revoked.contains(where: { certificate.isIssued(by: $0) }) else { return false }
         return !valid.contains(where: { certificate.isIssued(by: $0) })
     }

@@ -168,7 +168,8 @@ struct DirectoryPlanner {
         return versions
     }
 
-    /// A user may keep or lose a role that was deleted concurrently with its grant.
+    /// Refuses the change if a role does not exist, unless `user` already has that role. A user can have a deleted role
+    /// if the grant and the deletion were concurrent, and may then keep or lose it.
     private func requireRoles(_ roles: [String], unlessGrantedTo user: String? = nil) throws(DirectoryRefusal) {
         let granted: [String] = user.flatMap { self.directory.account(named: $0)?.roles } ?? []
         for role in roles where !self.directory.hasRole(role) {

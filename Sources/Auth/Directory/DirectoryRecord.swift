@@ -30,7 +30,7 @@ package struct DirectoryRecord: Equatable, Sendable, CustomStringConvertible {
     private init(key: DirectoryKey, validBytes: [UInt8]) {
         self.key = key
         self.bytes = validBytes
-        // The hash has 32 bytes, and iterating over it would allocate.
+        // Load directly, because iterating over the hash would allocate. The hash has 32 bytes, so this is in bounds.
         let head: UInt64 = SHA256.hash(data: validBytes).withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) }
         self.digest = UInt64(bigEndian: head)
     }

@@ -26,7 +26,7 @@ package enum AttemptFailure: Equatable, Sendable {
     func hasReached(_ server: ServerAddress) -> Bool {
         switch self {
         case .file, .transport: false
-        // A proxy can accept a TCP connection on its own, but not complete the TLS handshake.
+        // A proxy can accept a TCP connection on its own, so only a TLS handshake proves that the broker was reached.
         case .closed, .timedOut: server.isEncrypted
         case .refused, .invalidResponse: true
         }

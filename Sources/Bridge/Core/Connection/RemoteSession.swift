@@ -31,8 +31,8 @@ package struct RemoteSession: Sendable {
         self.isPersistent = configuration.sessionExpirySeconds > 0
     }
 
-    /// Makes the next connection subscribe again. If the lost CONNACK had no Session Present flag, the next CONNACK
-    /// reports a session that has no subscriptions.
+    /// Makes the next connection subscribe again. The attempt whose CONNACK was lost may have created a new session.
+    /// The next CONNACK would then report Session Present, although that session has no subscriptions.
     package mutating func onConnAckMissing() {
         self.needsSubscriptions = true
     }

@@ -116,7 +116,7 @@ package struct RetrySchedule: Sendable {
         if self.idleConnections <= 1 || isSearching { self.pause = Self.firstPause }
 
         var servers: [ServerAddress] = self.servers
-        // An address that accepts connections without serving them must not hide the others.
+        // Try this address last, because it keeps accepting connections that forward no messages.
         if self.idleConnections >= Self.shortConnectionsMax, !isSearching,
             let index: Int = servers.firstIndex(of: self.attempt.server)
         {

@@ -19,7 +19,7 @@ package struct QoSFallback: Sendable {
     ///
     /// - Parameter isIdle: no message is in flight.
     mutating func lowers(_ packetID: UInt16, isIdle: Bool) -> Bool? {
-        // Resumed messages come first, so later uses of their identifiers are new messages.
+        // Resumed messages come first. After the first new message, any of their identifiers belongs to a new message.
         if !self.resumed.isEmpty && !self.resumed.contains(packetID) { self.resumed = [] }
         let lowers: Bool = self.isWanted && self.resumed.isEmpty
         guard lowers == self.isLowering || isIdle else { return nil }

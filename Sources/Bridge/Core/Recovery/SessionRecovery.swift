@@ -124,7 +124,8 @@ package struct SessionRecovery: Sendable {
         return peers.hasRival ? .rival : nil
     }
 
-    /// Whether a runner that followed the current connection would have to release all identifiers.
+    /// Whether another copy of the session may use the remote session, so that a new runner would have to release all
+    /// identifiers if the current connection ended now.
     package func isContested(peers: PeerActivity, lastHeard: NIODeadline) -> Bool {
         guard self.doubt(peers: peers) == nil else { return true }
         guard let contested = peers.lastContested, let connectedAt = self.connectedAt else { return false }

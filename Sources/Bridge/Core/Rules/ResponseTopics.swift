@@ -17,7 +17,8 @@ struct ResponseTopics: Sendable {
         // `RuleFilter` takes buffers, and keeps no pointer.
         topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> [UInt8]? in
             guard let (here, there) = self.rules.first(where: { $0.here.matches(topic) }) else { return nil }
-            // With a rule such as `site7/#` as `#`, a requester may already have named the responder's topic.
+            // Keep a topic that already has the responder's form. With a rule such as `site7/#` as `#`, renaming it
+            // would add the prefix a second time.
             if there.matches(topic), there.prefixLength > here.prefixLength { return nil }
             var result: [UInt8] = []
             there.expand(topic, matching: here, into: &result)

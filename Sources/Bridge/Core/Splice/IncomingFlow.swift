@@ -40,7 +40,8 @@ struct IncomingFlow {
         do throws(ProtocolError) {
             view = try PublishView(frame: frame, in: bytes, version: effects.version, from: .server)
         } catch {
-            // Brokers forward properties that they have not validated, and would resend the message forever.
+            // Reject only the message, because brokers forward properties that they have not validated. If the bridge
+            // closed the connection instead, the remote broker would resend the message forever.
             guard let prefix = try PublishPrefix.read(bytes, at: frame.start) else { throw error }
             return self.reject(prefix, in: bytes, "the incoming message is invalid: \(error.message)", &effects)
         }

@@ -17,7 +17,8 @@ struct LoopDetector: Sendable {
         var start: NIODeadline = .distantPast
     }
 
-    /// How long a loop is assumed to persist, and how long a message that did not return is trusted.
+    /// How long a loop is assumed to persist, and how long a message that has been tested with a mark is not tested
+    /// again.
     static let memory: TimeAmount = .hours(1)
     private static let repeatsMax: Int = 8
     private static let repeatTime: TimeAmount = .seconds(20)

@@ -265,7 +265,8 @@ struct OutgoingFlow {
         guard view.qos != .atMostOnce else { return }
         effects.memory.poison.onRejected(identity)
         self.handshakes.refused.forget(view.packetID)
-        // QoS 2 continues with a PUBREL, because an earlier connection may have left the identifier at the remote.
+        // For QoS 2, a successful PUBREC makes the local broker send PUBREL. That PUBREL is needed because an earlier
+        // connection may have left the identifier at the remote broker.
         let ack: Ack = Ack(view.qos == .atLeastOnce ? .pubAck : .pubRec, packetID: view.packetID)
         effects.addDeadLetter(ack, reason: reason)
     }

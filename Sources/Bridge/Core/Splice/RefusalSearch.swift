@@ -79,7 +79,7 @@ struct RefusalSearch: Sendable {
         self.accepted = []
     }
 
-    /// Records that a packet without an acknowledgement was sent outside a trial. A close soon afterwards counts as
+    /// Records that a packet that gets no acknowledgement was sent outside a trial. A close soon afterwards counts as
     /// suspicious.
     mutating func onSentUnconfirmed(now: NIODeadline) {
         self.suspiciousUntil = now + Self.reactionTime

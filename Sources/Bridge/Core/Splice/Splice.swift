@@ -103,7 +103,8 @@ package struct Splice {
     package var localWindow: Int { self.isSweeping ? 0 : self.outgoing.localWindow }
 
     package var readsLocal: Bool {
-        // A broker may stop reading until its own output is read, so pausing both sides could deadlock.
+        // Keep reading while the local connection is full. The local broker may stop reading until its own output is
+        // read, so pausing here could deadlock.
         if !self.isLocalWritable { return true }
         guard self.isRemoteWritable else { return false }
         return self.awaitsLocalAck || !(self.outgoing.isFull || self.coalescing.isWaiting)
@@ -191,7 +192,7 @@ package struct Splice {
     /// - Returns: whether there may be new output or a new deadline.
     package mutating func onRemoteProgress(now: NIODeadline) -> Bool {
         self.undecodedKibibytes += 1
-        // Usually the first call is followed at once by `onRemoteBytes`.
+        // Ignore the first call, because `onRemoteBytes` usually follows it at once.
         guard self.undecodedKibibytes > 1, self.beginEvent(at: now) else { return false }
         self.keepAlive.onReceived(now: now)
         if self.remoteInput.isInLargePacket || self.undecodedKibibytes > 16 {

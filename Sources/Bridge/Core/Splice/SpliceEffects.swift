@@ -33,7 +33,8 @@ package enum SpliceNotice: Equatable, Sendable {
     case loop(topic: String, until: NIODeadline)
     /// The remote broker supports only this QoS, which is lower than a rule's.
     case lowerQoS(QoS)
-    /// The remote broker's stored retained messages follow. They reach the local broker with a topic alias.
+    /// The remote broker's stored retained messages follow. The splice marks each with a topic alias, which tells the
+    /// local broker to compare it with its own retained message.
     case retainedRequested
     case retainedReceived
     /// This many more retained QoS 0 messages are confirmed to have reached the remote broker.
