@@ -10,8 +10,8 @@ struct BridgeQueue {
     /// The queue's limit while forwarding if the configured size is 0. It also limits the messages that accumulate
     /// during a migration.
     static let transientBytes: Int = 64 << 20
-    /// This factor and the next multiply `queueMemoryBytes`. They leave room for several full windows while a read from
-    /// storage is pending, and for bursts.
+    /// Multiples of `queueMemoryBytes` for `residentBytes` and `tailThreshold`. They leave room for bursts, and for
+    /// several full windows while a read from storage is pending.
     private static let residentFactor: Int = 16
     private static let forwardingFactor: Int = 128
     private static let excessPageBytesMax: Int = 4 << 20
@@ -41,8 +41,8 @@ struct BridgeQueue {
         return bytes == 0 ? Self.transientBytes : min(bytes, largest)
     }
 
-    /// The limit that applies now. A queue that is larger than a new limit keeps its size until it has drained, so that
-    /// a typo deletes nothing.
+    /// The limit that applies now. If the limit is lowered below the queue's size, that size serves as the limit until
+    /// the queue has drained, so that a mistyped setting deletes no backlog.
     private func capacity() -> Int {
         let (limit, bytes): (Int, Int) = (self.bytesMax, self.session.state.queue.byteCount)
         guard self.session.phase == .present else { return max(limit, bytes) }

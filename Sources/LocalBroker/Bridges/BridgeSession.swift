@@ -90,8 +90,8 @@ extension Session {
 }
 
 extension SubscriptionOptions {
-    /// Whether the session belongs to a bridge. The bridge's policy then decides whether `qos` is a maximum, so a
-    /// reload changes no routes.
+    /// Whether the session belongs to a bridge. If so, its policy decides whether messages are upgraded to `qos`, so
+    /// that reloading the policy need not change any routes.
     var isBridge: Bool {
         get { self.rawValue & 0b1000_0000 != 0 }
         set { self.rawValue = self.rawValue & ~0b1000_0000 | (newValue ? 0b1000_0000 : 0) }

@@ -56,7 +56,7 @@ extension MessageView {
 /// The local session of a bridge on this node.
 package struct BridgeSessionStatus: Hashable, Sendable {
     package var name: String
-    /// Whether a link is attached, parked or not.
+    /// Whether the bridge is connected to its local session, even with a window of 0.
     package var isConnected: Bool
     /// Includes messages in flight.
     package var queuedMessages: Int

@@ -25,7 +25,8 @@ extension Broker {
         )
     }
 
-    /// Opens a parked link to a bridge's dead-letter queue, which thereby moves to the shard of its outgoing queue.
+    /// Connects to a bridge's dead-letter queue with a window of 0. This moves the dead-letter queue to the shard of
+    /// the bridge's outgoing queue.
     package func connectDeadLetters(
         ofBridge name: String,
         handler: any ChannelHandler
@@ -112,7 +113,7 @@ extension Shard {
 
     fileprivate func publishBridgeState(_ isConnected: Bool, to topic: String) {
         let bytes: [UInt8] = Array(topic.utf8)
-        // A remote client ID may contain wildcards.
+        // The topic can include a remote client ID, which may contain wildcards. Skip a topic that is invalid.
         guard !self.isStopping, (1...Int(UInt16.max)).contains(bytes.count),
             !bytes.contains(where: { "+#\0".utf8.contains($0) })
         else { return }

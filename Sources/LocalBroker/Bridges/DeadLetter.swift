@@ -36,7 +36,7 @@ package struct DeadLetter: Sendable {
         return properties
     }
 
-    /// Separates the note from the message's own properties. Both parts point into `properties`.
+    /// Separates the `dunlin-rejected` value from the message's own properties. Both parts point into `properties`.
     static func split(
         _ properties: UnsafeRawBufferPointer
     ) -> (note: Slice<UnsafeRawBufferPointer>, own: UnsafeRawBufferPointer) {

@@ -6,8 +6,8 @@ import Synchronization
 /// They are stored, because the client would otherwise mistake a later message for a duplicate after a restart.
 /// Nothing here accesses the session's queue, which the caller may be modifying.
 ///
-/// A purge, for example, leaves such identifiers. Some clients disconnect on a PUBREL that they do not expect, so a
-/// session gives it up after three connections have left it unacknowledged. A bridge's session never does.
+/// Such identifiers remain after a purge, for example. Some clients disconnect on an unexpected PUBREL, so a session
+/// stops sending one that three connections have left unacknowledged. A bridge's session never stops.
 struct OwedReleases {
     private static let attemptsMax: Int = 3
 

@@ -22,7 +22,8 @@ struct UnstoredBacklog {
 
     func slowsPublishers(now: NIODeadline) -> Bool { self.isHigh && now < self.lastProgress + Self.timeout }
 
-    /// - Returns: the bytes to pass to `onStored` once everything so far is stored; nil if there are too few.
+    /// - Returns: the byte count to pass to `onStored` when storage confirms the messages so far; nil until another
+    ///   `stepBytes` have accumulated.
     mutating func add(size: Int, now: NIODeadline) -> Int? {
         self.unrequested += size + Self.overheadBytes
         guard self.unrequested >= Self.stepBytes else { return nil }

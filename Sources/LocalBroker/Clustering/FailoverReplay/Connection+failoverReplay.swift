@@ -141,7 +141,7 @@ extension Connection {
                     retain: retain,
                     subscriptionIdentifier: receiver.subscriptionIdentifier
                 )
-                // Live messages take precedence over the replay.
+                // If too many live messages are being held, abandon the replay so that they can be delivered.
                 if count >= self.shard.configuration.maximumQueuedMessages / 4
                     || bytes >= self.shard.limits.queuedBytesMax / 4
                 {

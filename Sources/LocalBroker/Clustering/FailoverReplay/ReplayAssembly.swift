@@ -115,7 +115,7 @@ struct ReplayAssembly {
     private func mayDeliver(_ message: MessageView) -> Bool {
         let now = self.shard.nowMilliseconds
         if message.id.isWill, self.shard.shared.wills.isSuperseded(message.id, asOf: .max) { return false }
-        // The hook caches the current message.
+        // The hook caches the current message, so begin a new one before calling the hook.
         self.shard.delivery.beginMessage()
         return message.remainingExpiry(nowMilliseconds: now) != 0
             && self.shard.delivery.hook?.allows(message, to: self.session, nowMilliseconds: now) != false

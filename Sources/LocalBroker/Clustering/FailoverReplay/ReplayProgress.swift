@@ -69,7 +69,7 @@ final class ReplayProgress {
         guard id.isPresent else { return }
         self.delivered[id.stream] = (max(self.delivered[id.stream]?.sequence ?? 0, id.sequence), now)
         guard self.delivered.count > Self.streamsMax else { return }
-        // Each will has a stream of its own.
+        // Keep only the most recently used streams. Streams can accumulate quickly, because each will has its own.
         let recent = self.delivered.sorted { $0.value.time > $1.value.time }.prefix(Self.streamsMax / 2)
         self.delivered = Dictionary(uniqueKeysWithValues: recent.map { ($0.key, $0.value) })
     }

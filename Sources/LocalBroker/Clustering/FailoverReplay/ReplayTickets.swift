@@ -99,7 +99,8 @@ package struct ReplayTickets: Sendable {
         let candidates = self.candidates(for: client, failures: failures, earliest: earliest)
         guard let first = candidates.first, let last = candidates.last else { return nil }
         let isOwner = last.identity == client.identity
-        // Among clients that cannot be told apart, the oldest ticket serves all, and is used up last.
+        // Clients matched by alias cannot be told apart. Each gets the oldest ticket but marks the newest as used, so
+        // that the oldest remains available to the others.
         guard let ticket = isOwner ? last.ticket : first.ticket else { return nil }
         let uses =
             isOwner ? Dictionary(uniqueKeysWithValues: candidates.map { ($0.key, Use.byOwner) }) : [last.key: .byAlias]

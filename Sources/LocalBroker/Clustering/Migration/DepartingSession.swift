@@ -96,7 +96,8 @@ package final class DepartingSession {
         }
     }
 
-    /// Defers `body` through the mailbox, where residual messages from the session's previous source may be waiting.
+    /// Posts `body` to the mailbox, so that it runs after any residual messages that are waiting there from the
+    /// session's previous migration.
     private func afterAdded(_ body: @escaping () -> Void) {
         let bound = NIOLoopBound(body, eventLoop: self.shard.eventLoop)
         self.shard.shared.mailboxes[self.shard.index].post(.command { $0.delivery.afterFanOuts(bound.value) })

@@ -101,7 +101,8 @@ final class PageSink {
         guard self.session.sink === self else { return body(reply, NumberRuns()) }
         switch self.target {
         case .staged(let queue):
-            // A provisional session can exchange its queue only in memory. A new session has no tail.
+            // Read the whole tail first, because a provisional session's queue can be replaced only in memory. A new
+            // session has no tail to read.
             self.shard.readCompleteTail(of: self.session) {
                 if self.isDropped {
                     reply.states.insert(queue.keep(), at: 0)

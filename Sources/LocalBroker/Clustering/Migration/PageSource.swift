@@ -141,7 +141,7 @@ final class PageSource {
         let wanted: ArraySlice<StoredMessage> = messages.prefix { $0.delivery.message <= last }
         if wanted.isEmpty { self.cursor = last }
         for message in wanted {
-            // Messages that wait for disk space are returned regardless of the limits.
+            // The read returns messages that wait for disk space regardless of its limits, so check the size here.
             guard page.byteCount < bytes else { break }
             self.cursor = message.delivery.message
             guard !self.cutover.storedOutsideQueue.contains(self.cursor) else { continue }

@@ -174,7 +174,8 @@ extension SessionMigration {
             )
             session.cutover = cutover
         }
-        // A session that was found by its client ID may be waiting for pages, which need the journal.
+        // A session that was found by its client ID may be waiting for pages. Let the journal resume its writes, so
+        // that those pages can be stored.
         if place == nil, !holdsJournal { self.shard.onArrivalStored(session) }
         self.shard.flushes.flushOverdue()
         return session

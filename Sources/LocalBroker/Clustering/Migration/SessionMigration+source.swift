@@ -103,8 +103,8 @@ extension SessionMigration {
         guard session.isBridge || cutover.heldCount < self.shard.configuration.maximumQueuedMessages,
             cutover.heldBytes + message.payload.count < bytesMax
         else {
-            // The destination receives all but residual and shared messages directly. After a rollback, however, this
-            // session lacks the message.
+            // There is no room for a copy, so the session will lack this message if the migration is rolled back. Only
+            // residual and shared messages count as dropped, because the destination receives the others directly.
             session.lacksEarlier(self.shard.shared)
             guard isResidual || share != 0 else { return }
             self.shard.statistics.droppedQueueFull += 1
@@ -191,7 +191,8 @@ extension SessionMigration {
         _ cutover: MigrationCutover
     ) {
         guard entry.qos != .atMostOnce else { return }
-        // A promoted replica discards a session that has migrated, and a `ResidualQueue` is no member of share groups.
+        // Store a share group's message in the outbox. A promoted replica would discard it with the migrated session,
+        // and a `ResidualQueue` has no shared subscriptions.
         if entry.share != 0, cutover.hasLeft || OutboxStorage(on: self.shard).isDurable {
             return self.protectShare(message, entry.share, of: session, cutover)
         }

@@ -9,7 +9,7 @@ struct PeerQuorum: Sendable {
     private var stalled: Int = 0
     /// Another node has confirmed the messages.
     var hasSecondCopy: Bool = false
-    /// No wait has ended without a confirmation, except for optional peers after `hasSecondCopy` was set.
+    /// False once a wait has ended without the confirmation of a peer that the messages depend on (`dependsOn`).
     var isConfirmed: Bool = true
 
     enum Role: Sendable {

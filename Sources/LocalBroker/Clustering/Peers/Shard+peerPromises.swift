@@ -293,7 +293,7 @@ final class PeerWait {
         let position: UInt64
         let wait: PeerWait
         var role: PeerQuorum.Role
-        /// The peer counts as a second node for retained messages.
+        /// The peer stores retained messages, so its write provides their required second copy.
         let isCopy: Bool
     }
 

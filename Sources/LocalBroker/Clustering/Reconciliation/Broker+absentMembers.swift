@@ -65,8 +65,8 @@ extension Broker {
     /// - Parameter isOnlyPartner: no other node can have had a replica.
     package func onAdopted(epoch: UInt64, batch: UInt64, isOnlyPartner: Bool) {
         guard epoch == self.lastBootEpoch, let last = self.storage?.host.lastPosition else { return }
-        // A power loss erases a replica's last batches. If the last batch was still waiting for the replica, the
-        // process did not continue on its own.
+        // A power loss can erase a replica's last batches, so `batch` may be too low. Accept it anyway if the process
+        // was still waiting for its only replica, because it then acknowledged nothing without that replica.
         guard batch >= last.acknowledged || isOnlyPartner && last.acknowledged < last.number else { return }
         self.shared.absence.wereSessionsAdopted.store(true, ordering: .relaxed)
     }

@@ -190,7 +190,8 @@ final class DeliveryHistoryRecorder {
         guard session.isHistoryDirty else { return }
         session.isHistoryDirty = false
         let number: UInt64 = session.state.storedNumber
-        // New rows must not keep deletions from freeing a full disk. The next acknowledgement or sweep tries again.
+        // Skip the write if the disk is full, so that new rows do not block the deletions that free space. The next
+        // acknowledgement or sweep tries again.
         guard number != 0, let bytes = session.state.history?.changedBytes,
             self.shard.shared.storage?.space?.fits(bytes: bytes) != false
         else { return }

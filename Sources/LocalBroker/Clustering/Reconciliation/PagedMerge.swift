@@ -75,7 +75,7 @@ final class PagedMerge {
         self.pages = []
     }
 
-    /// New messages reach both copies, so the scan continues before each page.
+    /// Continues the scan of the tail before merging each page, because new messages keep reaching both copies.
     private func scanAndMerge() {
         guard let scan = self.scan else { return self.mergeFirst() }
         scan.run(until: self.shard.now + Self.scanTimeMax) { self.mergeFirst() }

@@ -83,7 +83,8 @@ final class ProvisionalSession: Sendable {
 
     static func settingName(ofSession number: UInt64) -> String { "\(Self.settingPrefix)\(number)" }
 
-    /// The value names the client, because an earlier release ignores the setting and may reuse the session number.
+    /// The stored form. It includes a hash of the client ID, because an earlier release ignores the setting and may
+    /// give the session number to another client.
     func setting(ofSession number: UInt64, client: ClientID) -> Stored.Setting {
         var fields: [UInt64] = [
             self.original.node, self.original.number, UInt64(self.willPostponedSeconds),

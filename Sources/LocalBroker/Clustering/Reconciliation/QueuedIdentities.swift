@@ -10,7 +10,7 @@ struct QueuedIdentities {
         session.queuedIDs.contains(id) || session.state.hasDelivered(id, hasIdentity: true)
     }
 
-    /// The message is about to be queued.
+    /// Records the identity of a message. Call it before the message is queued.
     mutating func insert(_ id: MessageID, in session: Session) {
         guard session.phase == .present else { return }
         let before: Int = session.queuedIDs.weight

@@ -55,7 +55,8 @@ final class SessionReconciler {
             session.state.ledger?.releasesFirst = true
         }
         self.histories.update(session)
-        // A gap within a queue would widen `mayHaveSent` at the next load, and so suppress protective PUBRELs.
+        // Avoid skipping packet identifiers within a queue. After the next load, `mayHaveSent` would include the
+        // skipped identifiers, which would suppress PUBRELs that they need.
         guard identifiers != nil || isEmpty || turn != nil else { return }
         let copy: PacketIDOffsets.Copy = turn.map { .promoted(turn: $0) } ?? .restarted
         let start: UInt16 = self.offsets.start(of: copy, after: identifiers?.range ?? last)
@@ -176,7 +177,8 @@ final class SessionReconciler {
         session.state.unconfirmed = original.unconfirmed
         session.state.failedPrimary = original.failedPrimary
         PublisherReceipts(shard: self.shard, session: session).replace(with: original.fingerprints)
-        // A full disk would delete the stored queue at once, and postpone writing its replacement.
+        // Replace the stored queue only if the disk has room. On a full disk, the old queue would be deleted at once,
+        // but the write of its replacement would be postponed.
         let bytes: Int = 4 * (session.state.queue.byteCount + original.queue.byteCount)
         let fits: Bool = original.storedNumber != 0 || self.shard.shared.storage?.space?.fits(bytes: bytes) != false
         guard session.state.queue.tail.count == 0, session.sink?.isMerging != true, fits else { return }
