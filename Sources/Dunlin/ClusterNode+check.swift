@@ -32,8 +32,8 @@ extension ClusterNode {
     /// Checks addresses and ports by opening each for a moment.
     ///
     /// - Parameters:
-    ///   - ports: ports that will be free by the start.
-    ///   - sockets: Unix sockets that will be free by the start.
+    ///   - ports: ports that may be in use now, because they will be free when the node starts.
+    ///   - sockets: Unix sockets that may be in use now, for the same reason.
     /// - Throws: the error that a start would fail with.
     package static func checkListeners(
         _ configuration: ClusterNodeConfiguration,

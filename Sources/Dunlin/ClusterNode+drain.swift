@@ -25,8 +25,8 @@ extension ClusterNode {
         try? await Task.sleep(for: .seconds(seconds))
     }
 
-    /// Returns when all clients have left and the sessions have migrated. Without another node, it only completes the
-    /// clients' exchanges. If cancelled, it disconnects all remaining clients without waiting.
+    /// Returns when all clients have left and the sessions have migrated. Without another node, it only waits for the
+    /// QoS 1 and 2 messages in flight. If cancelled, it disconnects all remaining clients without waiting.
     ///
     /// - Parameter hint: text for the log that explains how to end the wait.
     func drain(hint: String) async {

@@ -98,7 +98,8 @@ extension ClusterNode {
         router.add(AlertsRequest.self) { try await monitor.respond($0, on: status, check: check) }
         let hasVirtualAddress: Bool = self.virtualAddress != nil
         router.add(CheckRequest.self) { [weak self] request in
-            // This is read first, so that a node that joins during the comparison does not pass it as a lone node.
+            // Read the joining state first. A node that joins during the check could otherwise pass as a one-node
+            // cluster.
             let isJoining: Bool? = await self?.isJoining() == true ? true : nil
             if status.gossip == nil, request.standalone == true {
                 let alerts: [Alert] = try await monitor.respond(AlertsRequest(), on: status, check: nil).items

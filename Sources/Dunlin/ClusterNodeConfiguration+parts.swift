@@ -36,7 +36,8 @@ extension ClusterNodeConfiguration {
 
     var replicaCount: Int { self.replicas ?? self.defaultReplicaCount }
 
-    /// A node with neither a data directory nor seeds is usually alone, so it does not pay for storage in memory.
+    /// A node with neither a data directory nor seeds is usually alone, so it defaults to no replicas. This saves the
+    /// cost of the memory storage that replication would need.
     private var defaultReplicaCount: Int {
         guard self.hasLinks else { return 0 }
         switch self.broker.storage {

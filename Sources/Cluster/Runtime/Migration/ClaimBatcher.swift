@@ -110,7 +110,8 @@ final class ClaimBatcher {
     func onClaims(_ claims: [MigrationMessage.Claim], from peer: String) throws(LinkError) {
         let shell: MigrationShell = self.shell
         let node: NodeID? = shell.core.id(of: peer)
-        // A client that connects to another shard after the lookup must get a higher epoch.
+        // Record the claims' epochs before looking up their sessions, so that a client that connects to another shard
+        // after the lookup gets a higher epoch.
         shell.broker.observeEpoch(claims.reduce(0) { max($0, $1.epoch) })
         var unrelated: [UInt64] = []
         for claim in claims {
@@ -122,7 +123,8 @@ final class ClaimBatcher {
                 try shell.onMessage(.claim(claim), from: peer)
             }
         }
-        // Delaying the responses for a batch that is not yet due would make this node appear unresponsive.
+        // The responses share a write with this node's own claims only if those are due now. Waiting for a later batch
+        // would make this node appear unresponsive.
         let sharesWrite: Bool = !self.pacer.isEmpty && self.pacer.isDue(load: self.load, now: shell.loop.now)
         self.respond(unrelated, to: peer, flushes: !sharesWrite)
     }

@@ -39,7 +39,8 @@ extension ClusterService {
     ///     moving.
     /// - Returns: how many sessions were offered, and how many are left.
     package func handOffSessions(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
-        // Sessions that stay here may outlive this process both on its disk and in its replica.
+        // Make sessions keep ledgers. A session that stays here may end up with two copies: one on this node's disk,
+        // and one in its replica.
         self.loop.execute { self.state.value.failover.onDisturbance() }
         let end = self.broker.linkLoop.now + timeout
         var offers = [OfferedSession: Int](minimumCapacity: self.broker.sessionCount)

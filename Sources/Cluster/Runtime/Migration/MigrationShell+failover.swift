@@ -120,8 +120,8 @@ extension MigrationShell {
         }
     }
 
-    /// Calls `body` when the client's will, if it has one, has reached the peers. Other clients must not wait, because
-    /// the barrier may be waiting for their migrations.
+    /// Calls `body` when the client's will, if it has one, has reached the peers. Claims for clients without a will
+    /// must not wait for the will barrier, because the barrier may be waiting for their migrations.
     func afterWill(
         of claim: MigrationMessage.Claim,
         from claimant: String,

@@ -55,7 +55,8 @@ extension MigrationShell {
         guard self.queue[session.clientID]?.queries(peer) != true else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
-        // After an interrupted transfer, a host may have the start of a queue and its promoted replica the remainder.
+        // With equal epochs, a host wins over its promoted replica, because an interrupted transfer may have left the
+        // start of the queue on the host and the remainder in the replica. Otherwise the greater name wins.
         let winsTie: Bool =
             PromotedReplica.isHosted(peer, by: name) || (name > peer && !PromotedReplica.isHosted(name, by: peer))
         self.broker.merge(session) { epoch in

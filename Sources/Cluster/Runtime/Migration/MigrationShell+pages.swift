@@ -60,7 +60,8 @@ extension MigrationShell {
             return
         }
         self.pagingLog.onStart(.outgoing(key), clientID: clientID, peer: key.destination, now: self.loop.now)
-        // Only a promoted replica and its host share a disk, and cannot fail separately.
+        // Pages may be deleted during the transfer only if it goes from a promoted replica to its host, because those
+        // two share a disk and cannot fail separately.
         let isForHost: Bool = PromotedReplica.isHosted(self.hub.configuration.name, by: key.destination)
         let releases: Bool =
             isForHost && self.core.releasesPages(queuedBytes: session.queuedBytes, freeBytes: self.freeDiskBytes())

@@ -480,8 +480,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     // MARK: Time
 
     private func setTimer() {
-        // Use a fixed interval while many sessions are migrating. Each round examines all migrations, and one of them
-        // would always be due, so no socket would be read.
+        // Use a fixed interval while many sessions are migrating. Otherwise some migration would always be due, and the
+        // loop would keep examining all of them instead of reading its sockets.
         guard !self.isTimerArmed, let deadline = self.core.isBusy ? .distantFuture : self.core.nextDeadline else {
             return
         }

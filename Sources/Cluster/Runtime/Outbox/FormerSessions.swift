@@ -8,7 +8,7 @@ import NIOCore
 /// Owned by the link loop.
 final class FormerSessions: OutletBacking {
     let outlet: PeerOutlet
-    /// The cluster's gaps, as of the last review.
+    /// The nodes and promoted replicas that may have sessions but were unreachable at the last review.
     var gaps: Set<SegmentProgress.Gap>
     private let process: NodeID
     private let queue: OutboxQueue
@@ -24,7 +24,7 @@ final class FormerSessions: OutletBacking {
         self.gaps = gaps
     }
 
-    /// Whether the member has kept its sessions, or all subscription tables are current.
+    /// Whether collecting can stop, because the member has kept its sessions or all subscription tables are current.
     func isOver(_ failover: FailoverCoordinator) -> Bool {
         if let peer: LinkPeer = failover.hub.peers[self.process.name], peer.table.isComplete,
             self.filters.take()?.allSatisfy({ peer.table[$0] != nil }) == true

@@ -1,9 +1,9 @@
 import DunlinClusterCore
 import NIOCore
 
-/// Keeps collecting messages for a promoted replica whose host was lost during the adoption, after its primary has
-/// restarted. The primary has discarded those sessions and the host's own replica lacks them, so no other lane has
-/// their filters.
+/// Keeps collecting messages for a promoted replica if its primary has restarted and its host was then lost while
+/// adopting the sessions. The primary has discarded those sessions and the host's own replica lacks them, so no other
+/// `OutboxLane` has their filters.
 ///
 /// Owned by the link loop.
 struct InterruptedAdoptions {
@@ -29,7 +29,8 @@ struct InterruptedAdoptions {
         }
     }
 
-    /// Lets a backlog expire once its host is back or released, or has a parked lane, which uses all stored filters.
+    /// Lets a backlog expire once its host has returned or is released. It may also expire once the host's `OutboxLane`
+    /// is parked, because that lane then collects the messages for all stored filters.
     mutating func review(_ hub: LinkHub, missing: [NodeID], isParked: (String) -> Bool) {
         self.hosts.formIntersection(missing.lazy.map(\.name))
         for (name, host) in self.retained {

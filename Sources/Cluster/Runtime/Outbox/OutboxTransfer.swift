@@ -49,8 +49,8 @@ final class OutboxTransfer {
                 let shift: Int64 = Int64(clamping: host.value.hub.host.clocks.monotonic) - Int64(clamping: now)
                 MessageRecord.shiftExpiry(in: &records, by: shift)
                 var progress = SegmentProgress(label: label)
-                // The host may still route these share group messages to the promoted replica, which would return them
-                // endlessly.
+                // Postpone these share group messages while any node is unreachable. The host might otherwise route
+                // them to the promoted replica, which would return them endlessly.
                 if progress.hasOnlyUnassignedJobs { progress.postpone(during: outbox.members.gaps) }
                 outbox.queue.append(records, progress)
                 outbox.whenStored { isStored.value.store(true, ordering: .releasing) }

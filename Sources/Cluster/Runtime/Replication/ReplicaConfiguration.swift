@@ -46,7 +46,8 @@ extension ReplicaConfiguration {
     static let zoneTag = "zone"
     static let storageTag = "storage"
     static let lastBootEpochTag = "after"
-    /// This tag is not in `tagNames`, because listing it would reject configurations that earlier releases accept.
+    /// This tag is not in `tagNames`, because those names are reserved: a configuration that sets a tag of this name
+    /// would be rejected, although earlier releases accept it.
     static let lastBatchTag: String = "after-batch"
 
     /// The names of the tags that `tags` may have.

@@ -12,7 +12,7 @@ package final class LinkPeer {
     let outgoing: OutgoingLink
     var receiver: LinkReceiver
     var table: PeerTable
-    /// The last change of the table that may be acknowledged.
+    /// The last change of `table` whose routes this node has stored, and may therefore acknowledge.
     var storedTableSequence: UInt64
     var departedShares: DepartedShares
     var retainedSync = RetainedSync()

@@ -82,7 +82,8 @@ package final class OutgoingLink: LinkInitiator {
     /// - Parameters:
     ///   - sender: holds the unacknowledged messages of earlier links, including those from before a restart of the
     ///     peer.
-    ///   - takenBefore: how many messages the sender had taken before the outlet began to count.
+    ///   - takenBefore: the value of `sender.taken` when the outlet was created. Subtracting it converts the sender's
+    ///     message counts to positions in the outlet.
     init(
         name: String,
         epoch: UInt64,

@@ -10,7 +10,7 @@ final class ReplicationGate: Sendable {
         /// The replicas have too many unconfirmed bytes.
         var isFull = false
         var waiting: CheckedContinuation<Void, Never>?
-        /// The last released batch; nil while acknowledgements wait for no replica.
+        /// The last batch whose messages may be acknowledged; nil while acknowledgements do not wait for any replica.
         var released: UInt64?
         var reads: [(read: StorageRead, generation: UInt64)] = []
 

@@ -94,7 +94,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
         self.add(found)
     }
 
-    /// Takes over replicas of primaries that have none here.
+    /// Adds replicas that are already stored. This node must not yet hold a replica for any of their primaries.
     func add(_ found: [ReplicaGenerations]) {
         for replicas in found {
             self.primaries[replicas.primary] = Entry(replicas, epoch: 0, of: self)

@@ -10,8 +10,9 @@ import Foundation
 #endif
 
 extension StoredReplica {
-    /// Turns a replica that was promoted into the replica of a node that does not exist, so that it can be promoted
-    /// again alongside its primary. It may hold the only copy of messages that it accepted. The storage must be closed.
+    /// Assigns a previously promoted replica to a fictitious primary, so that it can be promoted again while its real
+    /// primary is running. This is needed because the replica may hold the only copy of messages that it accepted while
+    /// promoted. The storage must be closed.
     ///
     /// - Parameters:
     ///   - root: the folder of all replicas; nil if they are in memory.
