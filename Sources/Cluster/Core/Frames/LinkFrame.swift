@@ -149,9 +149,10 @@ package enum LinkFrame: Hashable, Sendable {
     /// The filters of the initiator's slow and full subscribers. They replace those sent earlier on this connection.
     case backpressure([PressuredFilter])
     case outbox(OutboxReport)
-    /// Hashes of QoS 2 deliveries that members of share groups have received from the initiator.
+    /// Hashes of the QoS 2 deliveries for which members of share groups have sent PUBREC to the initiator.
     case completedJobs([UInt64])
-    /// A publisher at the initiator is limited by the time that acknowledgements take.
+    /// A publisher at the initiator is waiting for its acknowledgements, so the acceptor should not postpone writes for
+    /// a short time.
     case waitingPublisher
     /// Asks the acceptor to store the next messages without the write delay.
     case writeRequest

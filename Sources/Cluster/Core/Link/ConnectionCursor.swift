@@ -1,8 +1,8 @@
 /// Tracks how much of the log of client connections one link has sent, and decides when to relay other nodes' entries.
 ///
 /// If every node relayed every entry, the cost of a connection would grow with the square of the cluster size. Large
-/// clusters therefore wait for the peer to report that it has the entry from its source. Frames that can carry
-/// messages or sessions never overtake an entry.
+/// clusters therefore defer relaying, so that the peer has time to report that it already has the entry from the node
+/// that created it. Pending entries are always sent before a frame that can carry messages or sessions.
 package struct ConnectionCursor: Sendable {
     /// The frame that is about to be sent.
     package enum Occasion: Sendable {

@@ -118,8 +118,8 @@ package struct LinkSender: Sendable {
     package private(set) var taken: UInt64 = 0
     /// The number of queued or unacknowledged batches that have sequence numbers.
     private var sequencedBatches = 0
-    /// The number of leading `taken` records that need no more waiting, because the peer has received them or never
-    /// will.
+    /// How many of the records counted in `taken`, starting with the first, the peer has received or will never
+    /// receive. Publishers need not wait for these records any longer.
     package private(set) var finished: UInt64 = 0
 
     /// The value of `messages` without any trailing batches of claims and responses, which the peer acknowledges late.
@@ -145,10 +145,11 @@ package struct LinkSender: Sendable {
         var offset = 0
         while offset < span.byteCount {
             let step = try RecordWalk.step(span, at: offset)
-            // If QoS 1 and 2 alone exceed the high-water mark, a QoS 0 record would be the first to be dropped.
+            // While QoS 1 and 2 records alone exceed the high-water mark, drop a QoS 0 record at once. If it were
+            // queued, it would be the first to be dropped anyway.
             let isUnwanted = step.qos == 0 && self.isSequencedAboveHighWater
             let isTooLong = step.end - offset > self.limits.recordBytesMax
-            // In a full queue, QoS 0 gets batches of its own, which can be dropped.
+            // While the queue is congested, put QoS 0 records into separate batches, which can be dropped whole.
             let isOtherKind = self.isCongested && run.count > 0 && (step.qos > 0) != (run.sequenced > 0)
             if isUnwanted || isTooLong || isOtherKind || step.end - run.start > self.limits.batchBytes {
                 self.append(run, end: offset, of: records, isBounded: isBounded)

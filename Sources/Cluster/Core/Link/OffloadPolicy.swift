@@ -79,7 +79,8 @@ package struct WorkerRotation: Sendable {
     }
 }
 
-/// Stops matching in advance for a while if subscriptions change so often that the results are out of date on arrival.
+/// Suspends the matching of messages on other event loops for a while, if subscriptions change so often that the
+/// results are out of date when they reach the link loop.
 package struct MatchBackoff: Sendable {
     package static let skipsMax: Int = 32
 

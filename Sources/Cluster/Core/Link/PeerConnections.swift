@@ -25,7 +25,8 @@ package struct PeerConnections: Sendable {
         }
         guard page.isDirect else {
             self.serial = page.serial
-            // No receipt of a third node covers relayed entries.
+            // Other nodes report only which of the peer's direct entries they have. Give relayed entries the highest
+            // serial, so that no such report keeps them from being relayed further.
             return ConnectionPosition(node: self.direct.node, serial: UInt64.max)
         }
         self.direct.serial = max(self.direct.serial, page.serial)

@@ -98,7 +98,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         self.trim()
     }
 
-    /// Adds a member that is known only from an earlier release.
+    /// Adds a member found in the data of an earlier release, which had no register. An existing entry is kept.
     package mutating func presume(_ node: NodeID, address: String = "", hasLeft: Bool = false) {
         guard self.entries[node.name] == nil else { return }
         self.entries[node.name] = Entry(generation: 0, epoch: node.epoch, address: address, hasLeft: hasLeft)

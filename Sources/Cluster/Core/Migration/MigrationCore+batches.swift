@@ -9,10 +9,11 @@ extension MigrationCore {
             && !self.laggingPeerTracker.hasMigration(of: clientID)
     }
 
-    /// Replaces `onMessage` and `onFenced` if this node has no session. The caller sends the response.
+    /// Handles a claim for which the broker has no session, in place of `onMessage` and `onFenced`. The caller sends
+    /// the response.
     ///
-    /// - Returns: false, without any effect, if this node is involved. A separate query would make the shell copy the
-    ///   core.
+    /// - Returns: false, without any effect, unless `isUninvolved` is true for the client. That check is made here
+    ///   because a separate call would make the shell copy the core.
     package mutating func takeUnrelatedClaim(_ claim: MigrationMessage.Claim, from peer: NodeID) -> Bool {
         guard self.isUninvolved(with: claim.clientID) else { return false }
         self.outcomes.onClaimRepeated(ClaimKey(destination: peer.name, number: claim.number))

@@ -166,9 +166,9 @@ extension MigrationCore {
             }
             self.onFound(number, epoch: epoch, at: peer)
         }
-        // The peer may have been declared dead while it was sending the session, and is then starting again. The
-        // messages that arrived here meanwhile have reached the peer too, so they are dropped here. The peer's first
-        // response may also have arrived after the claim was repeated.
+        // Restart the migration if the peer is sending the session again. That happens if the peer was declared dead
+        // while sending it, or if its first response arrived after the claim was repeated. The messages that arrived
+        // here meanwhile are dropped, because they have reached the peer too.
         var incoming = self.claims[number]?.incoming[peer]
         let isRepeated = incoming.map { isFirst || $0.awaitsState } ?? false
         let dropped = isRepeated ? self.drop(number, peer) : []

@@ -81,8 +81,9 @@ extension MigrationCore {
     /// dead in the meantime will not respond, and keeps the session.
     private func isClaimed(_ session: HeldSession, from peer: String) -> Bool {
         guard let claim = self.claims.connection(of: session.clientID) else { return false }
-        // The peer may refuse an older claim, but that claim still keeps a session that arrives from a third node. The
-        // peer's own claim does not fetch that session if the peer has declared this node dead in the meantime.
+        // If the peer's session is newer, the peer may refuse this node's claim, which can still obtain a session from
+        // a third node. The two sessions must then be compared, because the peer's own claim does not fetch that
+        // session if the peer has declared this node dead in the meantime.
         if (session.epoch, peer) > (claim.message.epoch, self.name) { return false }
         // The peer has taken its paged session back, and a claim for a merge does not start again.
         if !claim.isNew, claim.paging.involves(peer) { return false }

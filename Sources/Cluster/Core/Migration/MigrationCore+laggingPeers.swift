@@ -165,9 +165,9 @@ extension MigrationCore {
         guard let migration = self.laggingPeerTracker[key], let state = migration.nodes[node],
             self.isKnown(node), self.peers.linked.contains(node.name)
         else { return [] }
-        // A source that reports `ready` lacks the marker, even if the marker has arrived here. A source that is
-        // declared dead reports nothing, and its promoted replica lacks this session's routes, so no other node may be
-        // receiving the lagging peer's messages.
+        // After `ready`, request the marker even if it has arrived here, because the source lacks it. If the source is
+        // declared dead, request the marker without `ready`, which will never come. The source's promoted replica lacks
+        // this session's routes, so possibly no other node is receiving the lagging peer's messages.
         let isAbandoned = state.isRejected && !state.isMarked && !self.peers.isMember(key.source)
         // If the backlog has arrived, only the marker is missing, and it may have been lost with an earlier link.
         guard state.isReady || state.isBacklogEnded || isAbandoned else { return [] }
@@ -226,7 +226,8 @@ extension MigrationCore {
         }
         if found.isBacklogEnded, let clientID = self.laggingPeerTracker[key]?.clientID {
             let wasLast: Bool = self.laggingPeerTracker.remove(node, from: key)
-            // A source that is no longer known has died without forwarding everything.
+            // Once all backlogs have ended, record the postponed migration. Skip that if the source is no longer known,
+            // because it has then died without forwarding everything.
             if wasLast, let session = self.recentMigrations.takePostponed(clientID, key),
                 let sourceID = self.id(of: key.source)
             {

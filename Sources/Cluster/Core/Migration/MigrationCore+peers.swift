@@ -14,7 +14,7 @@ extension MigrationCore {
         for (clientID, epoch) in self.peers.onLinkUp(peer).sorted(by: { $0.key < $1.key }) {
             actions.append(.compare(HeldSession(clientID: clientID, epoch: epoch), peer: peer))
         }
-        // The peer publishes too, so its marker is needed.
+        // The newly linked peer can publish messages, so migrations that are waiting for markers need its marker too.
         for outgoing in self.outgoing.values {
             guard let wait = outgoing.markerWait, !self.isAmong(wait.deferred, peer) else { continue }
             // The marker may already have arrived on the incoming link, and is not sent again.
@@ -113,7 +113,8 @@ extension MigrationCore {
                     now: now
                 )
                 if hasReplicas { self.awaitPromotedReplica(of: peer, for: number, now: now) }
-                // If no client is waiting for the session, it arrives complete later, from the replica.
+                // Drop the partial session if its routes are not installed yet, or if no client is waiting for it and
+                // the complete session will arrive later from the replica.
                 if incoming.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
                 }

@@ -135,7 +135,8 @@ extension MigrationCore {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
             guard self.claims[number]?.replicas.keys.contains(where: { $0.name == peer }) == true else { continue }
-            // The same process will report whether it has the session. A later process may have started without data.
+            // The peer's response replaces only the wait for a replica of its current process. If the peer has
+            // restarted, it may have lost its data, so the wait for a replica of its earlier process continues.
             let node: NodeID = self.peers.presumedID(of: peer)
             actions += self.query(peer, replacing: node, for: number, timeout: self.settings.holderTimeout, now: now)
         }
@@ -153,7 +154,8 @@ extension MigrationCore {
         let awaitedReplica: Bool = self.claims[number]?.replicas.removeValue(forKey: primary) != nil
         let request: [Action] = self.query(peer, for: number, until: now + timeout)
         guard awaitedReplica, request.isEmpty, let claim: Claim = self.claims[number] else { return request }
-        // The peer was asked earlier, and the wait for the replica may have been the claim's last deadline.
+        // The peer was already asked. If it has not responded, set a deadline for it, because the wait for the replica,
+        // which has just been removed, may have been the claim's last deadline.
         if claim.awaited.contains(peer), claim.holders[peer] == nil {
             self.claims[number]?.holders[peer] = now + timeout
         }
@@ -264,7 +266,8 @@ extension MigrationCore {
             guard let key: ClaimKey = leaving[session.clientID], let outgoing: OutgoingMigration = self.outgoing[key],
                 primary != nil || session.epoch <= outgoing.claim.epoch
             else { return [] }
-            // A failing disk may have stored neither the session's departure nor its return, so the two are merged.
+            // The listed session may be a stale copy from before it migrated here, if the destination's disk stored
+            // neither its departure nor its return. Take the session back, so that the two copies are merged.
             if self.recentMigrations.mayHaveStaleCopy(session.clientID) { return self.cancel(key, now: now) }
             RecoveryBranch.migrationSurvivesDestination.mark()
             return self.onTaken(key, outgoing.snapshot?.laggingPeers.sorted() ?? [], now: now)
@@ -292,8 +295,9 @@ extension MigrationCore {
 
     /// Renews the waits of bridges for replicas that are being promoted. Call it before `onTime`.
     ///
-    /// Other clients stop waiting, and their sessions are merged later. A bridge with a new session would release the
-    /// packet identifiers that are in flight, and send new messages ahead of its backlog.
+    /// Other clients stop waiting and get new sessions, which are merged later. A bridge must keep waiting, because
+    /// with a new session it would release the packet identifiers that are in flight, and send new messages ahead of
+    /// its backlog.
     package mutating func prolongBridgeClaims(promoting primaries: Set<NodeID>, now: NIODeadline) {
         guard !primaries.isEmpty else { return }
         let deadline: NIODeadline = now + self.settings.promotedReplicaTimeout

@@ -27,8 +27,8 @@ extension MigrationCore {
         let wasOffered = self.offers?.open[clientID] != nil
         if wasOffered { self.handedOff[clientID] = self.id(of: key.destination) }
         if self.offers != nil { self.lastOfferTakenAt = now }
-        // The nodes whose claims wait here may never have asked the destination. Tell them at once, because this node
-        // may stop after its last offer, before it has responded to them.
+        // Tell the nodes whose claims wait here where the session has gone, because they may never have asked the
+        // destination. Do so at once, because this node may stop after its last offer, before it responds to them.
         func hint(_ claim: UInt64, _ holder: NodeID) -> MigrationMessage {
             wasOffered ? .handedOff(claim: claim, holder: holder) : .replica(claim: claim, primary: holder)
         }
@@ -45,7 +45,8 @@ extension MigrationCore {
         self.residualRoutes.insert(key, clientID: clientID, session: session, laggingPeers: nodes)
         if outgoing.awaitsPromotedReplica {
             self.orphanRoutes(of: key, now: now)
-            // A destination that is still alive would refuse these nodes' messages and wait for their backlogs.
+            // Send empty backlogs if the destination may still be alive. It would otherwise reject these nodes'
+            // messages while it waits for their backlogs.
             if !outgoing.isDestinationLost { actions += self.emptyResiduals(key, nodes.sorted()) }
         }
         for node in nodes.sorted() {

@@ -4,8 +4,8 @@ package import NIOCore
 /// The source's side of a migration.
 extension MigrationCore {
     mutating func onClaim(_ claim: MigrationMessage.Claim, from peer: String, now: NIODeadline) -> [Action] {
-        // Forget the migration for a deferred claim too, because the session may have arrived from the peer in the
-        // meantime.
+        // The client has connected to the peer, so forget any recent migration of its session from there. Do this even
+        // for a deferred claim that is being processed again, because the session may have arrived in the meantime.
         self.recentMigrations.forget(claim.clientID, from: self.peers.presumedID(of: peer))
         if let own = self.claims.connection(of: claim.clientID) {
             if (own.message.epoch, self.name) > (claim.epoch, peer)
@@ -21,8 +21,9 @@ extension MigrationCore {
         if let epoch = self.bypassingEpoch(superseding: claim, from: peer) {
             return [.send(.response(claim: claim.number, .refused, epoch: epoch), to: peer)]
         }
-        // Two nodes that each fetch the other's session would wait for each other. This includes a client's claim,
-        // because the peer holds the transfer until that claim ends.
+        // Refuse the older claim if this node is fetching the peer's session, or the two nodes would wait for each
+        // other. This applies even if the peer's claim is for a connecting client, because the peer defers this node's
+        // transfer until that claim ends.
         if let own = self.claims.transfer(of: claim.clientID),
             own.awaited.contains(peer), (own.message.epoch, self.name) > (claim.epoch, peer)
         {

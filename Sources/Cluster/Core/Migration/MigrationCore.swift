@@ -411,12 +411,14 @@ package struct MigrationCore: Sendable {
             guard let outgoing = self.outgoing[key] else { continue }
             if let deadline = outgoing.markerWait?.deadline, deadline <= now {
                 self.outgoing[key]?.stopAwaitingMarkers()
-                // After a long stall both deadlines have passed, and the capture needs time to finish.
+                // After a long stall, the migration's overall deadline has passed too. Extend it, so that the session
+                // can still be encoded.
                 if outgoing.deadline <= now { self.outgoing[key]?.deadline = now + self.settings.sourceTimeout }
                 actions += self.captureIfMarked(key)
             } else if outgoing.deadline <= now {
                 self.outgoing[key]?.deadline = now + self.settings.sourceTimeout
-                // A destination that has restarted is linked, but will never respond for its previous process.
+                // Take the session back from a destination that was declared dead, even if it is linked again. After a
+                // restart, it will never confirm a migration of its previous process.
                 let mayTakeBack = self.settings.takesBack || !outgoing.isSent || outgoing.awaitsPromotedReplica
                 if mayTakeBack || !self.peers.linked.contains(key.destination) { actions += self.cancel(key, now: now) }
             }

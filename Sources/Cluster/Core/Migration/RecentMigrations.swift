@@ -43,7 +43,8 @@ struct RecentMigrations: Sendable {
         if self.postponed[source.name]?.isEmpty == true { self.postponed[source.name] = nil }
     }
 
-    /// Withdraws a session that was just noted, until its source has forwarded all backlogs.
+    /// Omits a session that was just noted from `sessions(from:)` until its source has forwarded all backlogs, because
+    /// the source's replica may still contain them.
     mutating func postpone(_ clientID: String, from source: NodeID, migration: UInt64) {
         let session: OfferedSession? = self.recent[source]?[clientID]
         self.forget(clientID, from: source)

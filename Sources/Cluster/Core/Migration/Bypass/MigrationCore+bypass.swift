@@ -14,7 +14,7 @@ extension MigrationCore {
     }
 
     /// Checks for unresponsive peers and requests bypasses. A bypass is announced even for claims that cannot use it,
-    /// because such claims stop waiting after `responseTimeout`.
+    /// because after `responseTimeout` these claims also finish without the peer's response.
     package mutating func onResponseCheck() -> [Action] {
         var unresponsive: Set<String> = []
         for claim in self.claims.values where claim.awaited.count == 1 && claim.mayRequestBypass {
@@ -44,7 +44,8 @@ extension MigrationCore {
         guard !self.bypass.isIdle, claim.awaited.count == 1, let peer = claim.awaited.first,
             self.bypass.isBypassed(peer), !claim.requiresAllResponses
         else { return false }
-        // Any other member could be the witness of a bypass in the opposite direction.
+        // Every live member must have been asked, because any of them could be the witness through which the peer is
+        // bypassing this node.
         guard claim.queried.count > 1, !self.peers.hasLiveMember(outside: claim.queried) else { return false }
         guard self.promotedReplicas.isEmpty, claim.replicas.isEmpty, claim.incoming.isEmpty, claim.holders[peer] == nil,
             !claim.isOvertaken, !claim.paging.isActive
@@ -55,12 +56,12 @@ extension MigrationCore {
     private func isUnrelated(_ peer: String, to claim: Claim) -> Bool {
         let clientID: String = claim.message.clientID
         if SpecialClientID.isBridge(clientID) { return false }
-        // A node makes no claim for an identifier that it has just assigned.
+        // A node makes no claim for an identifier that it has just assigned, so the table may lack such a client.
         if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
         guard let holders = self.directory.holders(of: clientID) else { return true }
         // Two refused connections are enough to displace the session's node from the client location table.
         if claim.isNew, !claim.message.discards, holders.previous != nil { return false }
-        // The peer may have adopted the sessions of a node that is gone.
+        // If the client's last node is gone, the peer may have adopted the session, so its response is needed.
         return holders.last != peer && holders.previous != peer && claim.queried.contains(holders.last)
     }
 

@@ -70,7 +70,8 @@ extension MigrationCore {
             guard others.hasAllResponses, let newest else { return [] }
             let paged: IncomingMigration = IncomingMigration(epoch: newest.value.epoch, deadline: now)
             if claim.incoming.allSatisfy({ paged.isNewer(newest.key, than: $0.value, $0.key) }) {
-                // A dead node cannot take its session back.
+                // Decline the older sessions that are arriving inline, unless their source is dead and therefore cannot
+                // take them back.
                 declined += claim.incoming.filter { !$0.value.isSourceDead }.keys.sorted()
                 declined.removeAll { $0 == newest.key }
                 self.claims[number]?.paging.heads[newest.key] = nil
@@ -152,7 +153,8 @@ extension MigrationCore {
         return actions
     }
 
-    /// Drops a peer's head or pages. If the claim then ends without a session, a client's claim starts again.
+    /// Drops a peer's head or pages, and accepts nothing more from that peer for this claim. If the claim is for a
+    /// connecting client and then ends without a session, it is repeated.
     mutating func exclude(_ number: UInt64, _ peer: String, _ failure: PageAction.Failure) -> [Action] {
         self.claims[number]?.paging.heads[peer] = nil
         self.claims[number]?.paging.excluded.insert(peer)
