@@ -64,7 +64,7 @@ extension ClusterNodeConfiguration {
         if let label = self.gossipLabel, !(1...255).contains(label.utf8.count) {
             throw Self.wrong("gossipLabel must be 1 to 255 bytes long")
         }
-        // Other nodes learn a listener's port by a tag with its name.
+        // A listener's port is gossiped in a tag with the listener's name, so that name must not be a built-in tag.
         let reserved = Self.reservedTags
         for listener in self.broker.listeners where reserved.contains(listener.name) {
             throw Self.wrong("the listener name \(listener.name) is reserved; choose another name")

@@ -47,7 +47,8 @@ final class FirstPeerNotice: Sendable {
             """
     }
 
-    /// A node that authenticates its clients has already warned of this at startup.
+    /// The warning that the cluster ports are unprotected, if they are. It is nil for a node that authenticates its
+    /// clients, because such a node has already logged a warning at startup.
     private var exposure: String? {
         let host = self.configuration.linkHost
         let isLoopback = host.hasPrefix("127.") || host == "::1" || host == "localhost"

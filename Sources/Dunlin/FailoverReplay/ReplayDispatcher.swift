@@ -3,7 +3,8 @@ import DunlinControl
 import LocalBroker
 import NIOCore
 
-/// Finds the tickets of returning clients, and gathers the messages of all nodes for them. One task owns it.
+/// Finds where each returning client's replay begins (its `ReplayTicket`), and gathers the messages to replay from all
+/// nodes. One task owns the dispatcher.
 struct ReplayDispatcher: Sendable {
     private typealias Process = ReplaySubscriber.Process
     private typealias Uses = [ReplayTickets.Key: ReplayTickets.Use]
@@ -134,7 +135,7 @@ struct ReplayDispatcher: Sendable {
         var end: Int?
         while mirror.position < end ?? .max {
             let request = mirror.request(now: self.now, uses: end == nil ? uses : [:])
-            // The client's node logs an incomplete replay.
+            // An error is not logged here, because the incomplete replay that results from it is logged.
             guard .now() < deadline,
                 let response = try? await self.node.send(request, ofPeer: peer.name, within: deadline - .now())
             else { return false }

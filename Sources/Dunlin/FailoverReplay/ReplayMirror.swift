@@ -8,7 +8,7 @@ import Foundation
 
 /// A copy of a peer's recent messages, which all returning clients share. A value without I/O or clock.
 struct ReplayMirror: Sendable {
-    /// Allows for the time that a request is in transit.
+    /// A request asks for this much extra history, to allow for its time in transit.
     private static let slackMilliseconds: Int64 = 3_000
 
     /// The time, on this node's clock, from which the mirror has the peer's messages.

@@ -21,7 +21,7 @@ struct ReplayUpdate: ControlRequest {
     var closed: [ReplaySubscriber.Key] = []
 }
 
-/// Asks a peer for the interrupted connections that these clients may continue.
+/// Asks a peer for its records of these clients' earlier connections, which determine where their replays begin.
 struct ReplayLookup: ControlRequest {
     struct Response: Codable, Sendable {
         var now: UInt64

@@ -17,14 +17,15 @@ final class ReplayService: Sendable {
 
     private struct State {
         var replay: FailoverReplay?
-        /// What the peers report while this node is starting. A peer may fail before it could repeat a report.
+        /// The tickets that peers report while this node is starting. They are kept because a peer may fail before it
+        /// can report them again.
         var earlyTickets: ReplayTickets = ReplayTickets()
         var feed: Feed = Feed(pageSize: ReplayService.pageSize)
         var requests: [FailoverReplay.Request] = []
         var tasks: [Task<Void, Never>] = []
     }
 
-    /// How long changes collect before they are sent, and how long a failed update delays the next.
+    /// How long changes are batched before they are sent. `retryTime` is the delay after a failed update.
     private static let batchTime: Duration = .milliseconds(10)
     private static let retryTime: Duration = .milliseconds(250)
     private static let sweepInterval: Duration = .seconds(60)
@@ -204,7 +205,8 @@ final class ReplayService: Sendable {
         from node: StatusCollector,
         _ replay: FailoverReplay
     ) async {
-        // An update that was in flight when the node began to stop is repeated, because the last tickets wait behind it.
+        // Check this before sending, so that an update that is in flight when the node begins to stop is still retried.
+        // The last tickets are queued behind that update.
         let mayRepeat = self.state.withLock { !$0.tasks.isEmpty }
         do {
             _ = try await node.send(update, ofPeer: peer, within: .seconds(1))
@@ -214,8 +216,8 @@ final class ReplayService: Sendable {
             guard !ReplayUpdate.isUnsupported(error: "\(error)"), mayRepeat,
                 await self.cluster.contacts().peers.contains(where: { $0.name == peer })
             else { return }
-            // Release 0.6.0 refuses at once while it starts, and does not announce when it is ready. This task is never
-            // cancelled.
+            // Retry after a delay, because a peer on release 0.6.0 refuses updates while it starts and does not
+            // announce when it is ready. The sleep cannot fail, as this task is never cancelled.
             try? await Task.sleep(for: Self.retryTime)
             self.restartFeed(for: peer, replay)
         }

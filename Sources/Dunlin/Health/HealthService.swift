@@ -8,7 +8,7 @@ import Support
 
 /// Evaluates the alerts continuously, logs and stores them, and publishes the cluster's health.
 actor HealthService {
-    /// Rounds are at least this far apart, however many events ask for one.
+    /// The minimum time between two evaluations of the alerts, however many events request one.
     private static let roundSpacing: Duration = .seconds(1)
     /// How often the growing counts of lost messages are written to disk. The interval is long to reduce flash wear.
     private static let countInterval: TimeAmount = .minutes(10)
@@ -51,13 +51,13 @@ actor HealthService {
         for reader in exchange(&self.readers, with: []) { reader.finish() }
     }
 
-    /// Waits until the service no longer uses the node's event loops. Close the links first, because a survey may be
-    /// waiting for a peer.
+    /// Waits until the service no longer uses the node's event loops. Close the links first, because the service may be
+    /// waiting for a peer's alerts.
     func waitUntilStopped() async {
         for task in self.tasks { await task.value }
     }
 
-    /// Requests a survey of all nodes, because something has changed on one of them.
+    /// Requests that the alerts of all nodes be collected again, because something has changed on one of the nodes.
     func requestSurvey() {
         self.surveys.onChange(now: .now())
         self.requests.continuation.yield()
@@ -105,7 +105,8 @@ actor HealthService {
             timer = node.broker.linkLoop.scheduleTask(in: self.surveys.interval(now: .now())) {
                 self.requests.continuation.yield()
             }
-            // The pause turns a burst of events into one round. A cancellation also ends the stream.
+            // The pause turns a burst of events into one evaluation. Cancellation can be ignored here, because it also
+            // ends the stream.
             try? await Task.sleep(for: Self.roundSpacing)
         }
         timer?.cancel()

@@ -45,7 +45,7 @@ final class VirtualAddressService: Sendable {
 
     func isHeld(by partner: String) -> Bool { self.state.withLock { $0.partners.isHeld(by: partner) } == true }
 
-    /// - Parameter onChange: called when the holder changes, or the ability to hold the address.
+    /// - Parameter onChange: called when the address moves, or when this host's ability to hold it changes.
     func start(on node: StatusCollector, onChange: @escaping @Sendable () async -> Void) async {
         self.release.clear()
         self.broker.observeClients(at: self.address.bytes) { [weak self] number, endpoint in

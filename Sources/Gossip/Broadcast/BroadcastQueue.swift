@@ -90,8 +90,8 @@ struct BroadcastQueue: Sendable {
             positions.append(index)
         }
         let taken = positions.map { self.broadcasts[$0] }
-        // Remove the taken messages at the front of the queue in one step. Remove the other taken messages first, in
-        // reverse order, so that the indexes stay valid.
+        // The taken messages at the front of the queue are removed last, in one step. The others are removed in reverse
+        // order, so that the indexes stay valid.
         let first = zip(positions, 0...).prefix { $0 == $1 }.count
         for position in positions[first...].reversed() { self.broadcasts.remove(at: position) }
         self.broadcasts.removeFirst(first)

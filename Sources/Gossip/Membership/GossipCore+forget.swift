@@ -46,7 +46,7 @@ extension GossipCore {
     /// Whether an alive message describes a removed member as it was before its removal.
     func predatesRemoval(_ claim: Peer) -> Bool {
         guard let tombstone: Peer = self.tombstone(of: claim.name) else { return false }
-        // A member at the maximum incarnation cannot announce a higher one.
+        // Accept the maximum incarnation, because a member that has reached it cannot exceed its tombstone.
         if claim.incarnation == Self.incarnationMax { return false }
         if claim.incarnation != tombstone.incarnation { return claim.incarnation < tombstone.incarnation }
         return (claim.bootEpoch ?? 0) <= (tombstone.bootEpoch ?? 0)

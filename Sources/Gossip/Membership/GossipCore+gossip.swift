@@ -11,17 +11,18 @@ extension GossipCore {
 
     /// How many times each node sends a broadcast.
     ///
-    /// memberlist multiplies by the logarithm alone, which gives 8 transmissions in a cluster of 99. With that formula
-    /// and 10% packet loss, one leave in twenty does not reach every member.
+    /// The formula adds one to the logarithm of the cluster size. memberlist does not, which gives 8 transmissions in a
+    /// cluster of 99. With so few and 10% packet loss, one leave in twenty does not reach every member.
     private var transmissionsMax: Int {
         if self.isSmallCluster { return GossipProfile.allPeersRounds }
         return self.profile.retransmitMultiplier * (self.log10Ceiling(self.clusterSize + 1) + 1)
     }
 
-    /// Starts a round of gossip for new broadcasts, or schedules one if the last round was too recent. A large cluster
-    /// waits a full gossip interval between rounds, except for broadcasts about this node, because a node that rarely
-    /// gets CPU time would refute too late. For the same reason, a recent round about other members does not delay such
-    /// broadcasts.
+    /// Starts a round of gossip for new broadcasts, or schedules one if the last round was too recent.
+    ///
+    /// A large cluster waits a full gossip interval between rounds. Broadcasts about this node are exempt, and are not
+    /// delayed by a recent round about other members either. Otherwise a node that rarely gets CPU time would refute a
+    /// suspicion too late.
     mutating func scheduleGossip() {
         let isSoon = self.isSmallCluster || self.hasOwnBroadcast
         let delay = isSoon ? GossipProfile.roundIntervalMin : self.profile.gossipInterval

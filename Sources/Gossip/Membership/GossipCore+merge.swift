@@ -68,10 +68,11 @@ extension GossipCore {
 
     private mutating func merge(_ claim: Peer, over known: Peer) {
         if let old = known.bootEpoch, let new = claim.bootEpoch, old != new {
-            // The node has restarted. Normally both numbers are higher. If its clock was set back, the boot epoch is
-            // lower, but the incarnation is higher because the node has refuted what the cluster remembered. So the
-            // incarnation decides, and the epoch breaks ties. If either sufficed alone, two runs could keep replacing
-            // each other, and the alive message of a dead run would circulate forever.
+            // The node has restarted, normally with a higher boot epoch and a higher incarnation. If its clock was set
+            // back, the boot epoch is lower, but the incarnation is higher because the node has refuted what the
+            // cluster remembered. So the incarnation decides, and the epoch breaks ties. If an increase in either
+            // number were enough, two runs could keep replacing each other, and the alive message of a dead run would
+            // circulate forever.
             let isNewer = (claim.incarnation, new) > (known.incarnation, old)
             if known.isActive, claim.address != known.address {
                 return self.onClaim(claim, against: known, isNewer: isNewer)
@@ -171,8 +172,9 @@ extension GossipCore {
 
     // MARK: Suspect and dead
 
-    /// Whether an accusation at this incarnation can be refuted. At the highest incarnation it cannot, so a single
-    /// forged packet could have a live member declared dead. This node's own observations count at any incarnation.
+    /// Whether an accusation's incarnation is below the maximum, so that the member can refute it with a higher one.
+    /// Other accusations are ignored, or a single forged packet could have a live member declared dead. This node's own
+    /// observations count at any incarnation.
     mutating func isRefutable(_ incarnation: UInt32) -> Bool {
         if incarnation < Self.incarnationMax { return true }
         self.statistics.ignored += 1

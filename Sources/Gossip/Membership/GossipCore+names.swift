@@ -52,8 +52,8 @@ extension GossipCore {
         }
     }
 
-    /// Whether a packet comes from a name claimant. Its accusations name no address, so they may concern members with
-    /// the same names in its own cluster.
+    /// Whether a packet comes from a process that claims a live member's name. Accusations from such a process are
+    /// ignored: they identify members only by name, so they may concern another cluster that uses the same names.
     func isClaimant(_ source: NodeAddress) -> Bool {
         self.claimants.values.contains { $0.claim.address == source }
             && !self.peers.values.contains { $0.isActive && $0.address == source }

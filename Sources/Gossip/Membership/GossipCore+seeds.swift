@@ -133,8 +133,8 @@ extension GossipCore {
         return self.finish()
     }
 
-    /// Whether a table came from this node itself. A Serf agent's table may also begin with this node, but lists the
-    /// agent.
+    /// Whether a table came from this node itself. The first entry alone does not show that, because a Serf agent's
+    /// table may also begin with this node. Such a table also lists the agent, so all other entries must be known.
     func isOwnTable(_ exchange: PushPull) -> Bool {
         exchange.entries.first?.alive == self.ownAlive
             && exchange.entries.dropFirst().allSatisfy {

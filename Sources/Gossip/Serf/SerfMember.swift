@@ -1,4 +1,4 @@
-/// A member in Serf's form: the response to an agent that finds its name taken.
+/// A member in Serf's wire format. It is sent in response to an agent that asks which node holds its name.
 struct SerfMember: Sendable {
     /// The name of the agent's query, whose payload is the contested node name. The agent keeps running if most
     /// responses contain its own address.

@@ -91,7 +91,7 @@ extension GossipShell {
         self.keyQuery = PendingKeyQuery(promise: promise)
         self.perform(operation, for: name).assumeIsolated().whenSuccess { outcome in
             switch outcome {
-            // The node was closed meanwhile, which has failed the promise.
+            // The node was closed meanwhile, so `failKeyQuery` has already failed the promise.
             case _ where self.keyQuery == nil: break
             case .failure(let refusal):
                 self.keyQuery = nil

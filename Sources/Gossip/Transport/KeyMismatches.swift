@@ -2,9 +2,10 @@ internal import NIOCore
 
 /// Decides whether a node without live peers is excluded from its cluster by its cluster key.
 ///
-/// A mismatch does not show which side has the right key. The node yields to two or more other nodes, and to a single
-/// node that was running first, so that a misconfigured new node cannot take a lone survivor out of service. Only
-/// responses from seeds and known members count against the node, because anyone can send it a request.
+/// A mismatch does not show which side has the right key. The node assumes that its own key is wrong if it differs from
+/// that of two or more other nodes, or of a single node that was running first. A misconfigured new node therefore
+/// cannot take a lone survivor out of service. Only responses from seeds and known members count against the node,
+/// because anyone can send it a request.
 struct KeyMismatches: Sendable {
     private struct Mismatch: Sendable {
         var lastSeen: NIODeadline
@@ -51,10 +52,11 @@ struct KeyMismatches: Sendable {
     func isRejected(hasJoined: Bool, now: NIODeadline) -> Bool {
         let current: [NodeAddress: Mismatch] = self.mismatches.filter { now - $0.value.lastSeen < Self.lifetime }
         guard !current.isEmpty else { return false }
-        // One node can respond at both an IPv4 and an IPv6 address.
+        // Count each address family separately, because one node can respond at both an IPv4 and an IPv6 address.
         let ipv4Count: Int = current.keys.count(where: { $0.isIPv4 })
         if max(ipv4Count, current.count - ipv4Count) > 1 { return true }
-        // A new node that never contacts this node, such as a seed without a join list, will not yield.
+        // Expect the other node to treat its key as wrong only if it is new and has contacted this node. A node that
+        // makes no contact, such as a seed without a join list, gets no mismatched response.
         let otherYields: Bool = self.wasContacted && current.values.allSatisfy { $0.isNewAddress }
         return !hasJoined && !otherYields
     }

@@ -16,7 +16,7 @@ struct StreamAdmission: Sendable {
     private var bytes = 0
     private var sources: [[UInt8]: Usage] = [:]
 
-    /// - Returns: Whether the stream is accepted; then `close` must follow.
+    /// - Returns: Whether the stream is accepted. Call `close` when an accepted stream ends.
     mutating func open(_ source: NodeAddress) -> Bool {
         let key = Self.key(source)
         guard self.streams < Self.streamsMax, self.sources[key, default: Usage()].streams < Self.streamsOfSourceMax

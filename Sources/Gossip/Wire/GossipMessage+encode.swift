@@ -24,8 +24,8 @@ extension GossipMessage {
         return writer.bytes
     }
 
-    /// An ack without the field for a payload, which every reader takes as empty. It is smaller than any ping that
-    /// names its target, so no response is larger than its request.
+    /// An ack without the payload field; every receiver treats the missing payload as empty. This ack is smaller than
+    /// any ping that names its target, so no response is larger than its request.
     static func shortAck(_ sequence: UInt32) -> [UInt8] {
         var writer = MessagePackWriter(type: .ack)
         writer.writeMap(count: 1)

@@ -78,7 +78,8 @@ enum LZW {
             expansion.removeAll(keepingCapacity: true)
             var chain = code
             if code == highest, !isFull {
-                // The code that this very step defines: the last expansion followed by its own first byte.
+                // This code is not in the table yet. It stands for the previous sequence followed by that sequence's
+                // first byte.
                 guard let last else { throw .badCompression }
                 expansion.append(0)
                 chain = last

@@ -1,5 +1,5 @@
-/// Writes memberlist's msgpack: the raw formats for text and bytes, the shortest unsigned one for numbers. Bin and str8
-/// are never used, since the codec of Debian's Serf does not read them.
+/// Writes msgpack as memberlist does: text and bytes in the raw formats, and numbers in the shortest unsigned format.
+/// The bin and str8 formats are never used, since the codec of Debian's Serf does not read them.
 ///
 /// The caller writes map keys in ascending order, as memberlist does, so that packets are equal byte for byte.
 struct MessagePackWriter {

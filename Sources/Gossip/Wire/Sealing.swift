@@ -56,8 +56,9 @@ struct Sealing: Sendable, Equatable {
         return packet[start..<(start + KeyRing.nonceBytes)]
     }
 
-    /// Whether a packet is probably encrypted. The encryption version has the same values as the types of a ping and an
-    /// indirect ping, but those are followed by a map. The result only selects the error; the packet is dropped anyway.
+    /// Whether a packet is probably encrypted. Its first byte is ambiguous, because the encryption versions, 0 and 1,
+    /// are also the types of a ping and an indirect ping. Those types are followed by a map, so the second byte
+    /// decides. The result only selects the error; the packet is dropped anyway.
     private static func looksSealed(_ packet: ArraySlice<UInt8>) -> Bool {
         guard packet.count >= KeyRing.overhead, packet[packet.startIndex] <= 1 else { return false }
         let second = packet[packet.startIndex + 1]
