@@ -69,7 +69,7 @@ struct ResidualRouteTable: Sendable {
         if let earlier = session.earlier { self.keysByMigration[earlier] = key }
     }
 
-    /// Removes a lagging peer whose backlog has been forwarded, and the routes if that was their last one.
+    /// Removes a lagging peer whose backlog has been forwarded. If no lagging peer remains, the routes are removed too.
     ///
     /// - Returns: whether the routes were removed.
     mutating func remove(_ node: NodeID, from key: ClaimKey) -> Bool {

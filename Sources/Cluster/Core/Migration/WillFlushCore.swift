@@ -1,7 +1,7 @@
 /// Tracks requests that ask peers to confirm everything sent to them so far, including a will.
 ///
-/// A peer drops the will if it hears of the client's next connection before the will arrives. A timeout therefore
-/// affects only whether the will is delivered, never its order.
+/// A peer drops the will if it hears of the client's next connection before the will arrives. If a request times out,
+/// the will may therefore be dropped, but it is never delivered out of order.
 package struct WillFlushCore: Sendable {
     private var lastNumber: UInt64 = 0
     /// The peers that each unfinished request is waiting for.

@@ -1,6 +1,7 @@
 package import NIOCore
 
-/// Decides how long new messages wait for a member that returns from a network partition after its backlog has ended.
+/// Decides how long to delay new messages for a member that returns from a network partition when this node no longer
+/// has a backlog for it.
 ///
 /// The member's earlier messages are in the sessions that other nodes have adopted, and reach it only when those
 /// sessions are merged with its own.

@@ -19,7 +19,7 @@ package struct SegmentProgress: Hashable, Sendable {
     /// A node or promoted replica that may have sessions, but that a redirection cannot reach.
     package enum Gap: Hashable, Sendable {
         case member(String)
-        /// An absent member of which some sessions have been recovered from an old replica.
+        /// An absent member, some of whose sessions have been recovered from an old replica.
         case recoveredMember(String)
         case promotion(NodeID)
     }
@@ -27,7 +27,7 @@ package struct SegmentProgress: Hashable, Sendable {
     /// The process that the messages are for. Its epoch selects the sessions, as `Redirection.failedPrimary` does.
     package private(set) var member: NodeID
     package private(set) var direct: Direct
-    /// The messages for share groups must be given to other members.
+    /// Whether the messages for share groups must be reassigned to other members of those groups.
     package private(set) var reassignsShares: Bool
     /// The gaps that existed when the messages were last routed; nil if the messages must be redirected in any case.
     private var missed: Set<Gap>?

@@ -101,7 +101,8 @@ package struct ReplicaPlacement: Sendable {
         case .refused(.unwilling): self.refusing[name] = Refusal(until: now + Self.avoidTime)
         case .refused(let reason) where !reason.canBeFilled:
             var refusal: Refusal = self.refusing[name] ?? Refusal(until: now)
-            // A quick transfer wastes little, and a long pause would leave a pair without its replica after a repair.
+            // Limit the pause in proportion to the wasted transfer's duration. A quick transfer is cheap to repeat, and
+            // a long pause would leave a two-node cluster without a replica after the fault is fixed.
             let justified: TimeAmount = max(Self.retryTime, (now - refusal.until) * Self.pausePerTransferTime)
             let pause: TimeAmount = hadData ? min(refusal.backoff, justified) : Self.retryTime
             refusal.until = now + pause

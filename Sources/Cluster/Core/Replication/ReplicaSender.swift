@@ -193,7 +193,8 @@ package struct ReplicaSender: Sendable {
         self.unconfirmed.append(entry)
         self.unconfirmedBytes += entry.bytes
         self.waitingSince = self.waitingSince ?? now
-        // While the replica is filled, batches wait behind the page and do not replace a keep-alive.
+        // While the replica is being filled, a batch does not postpone the next keep-alive, because its confirmation
+        // may have to wait until a page has been written.
         if self.phase == .inSync || message.page != nil { self.lastSent = now }
         return self.isConnected ? self.frames(of: message) : []
     }
@@ -297,7 +298,8 @@ package struct ReplicaSender: Sendable {
     }
 
     private mutating func sendKeepAliveIfIdle(_ now: NIODeadline) -> [Instruction] {
-        // A slow disk can hold up a page for many seconds, and its node must not count as unresponsive meanwhile.
+        // While the replica is being filled, send keep-alives even if a response is outstanding. A slow disk can delay
+        // a page for many seconds, and the replica node must not count as unresponsive meanwhile.
         let isIdle = self.isConnected && (self.phase == .filling || self.phase == .inSync && self.waitingSince == nil)
         guard isIdle, now - self.lastSent >= self.limits.idleMax else { return [] }
         self.waitingSince = self.waitingSince ?? now

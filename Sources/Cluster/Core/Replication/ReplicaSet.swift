@@ -39,10 +39,10 @@ package import NIOCore
 /// - A better replica node appears. The one that it replaces stays in use until the new one is in sync.
 ///
 /// A former replica node must not promote its stale replica. Whenever a replica is complete, and on each new link, the
-/// primary therefore sends `replicatedElsewhere` to the other members. A partitioned node can miss that. Proof of the
-/// primary's death thus triggers an immediate promotion only if the node has received a replication frame within the
-/// last 2 s, which is how long a primary waits for it, or if all other members have reported the failovers that they
-/// know of.
+/// primary therefore sends `replicatedElsewhere` to the other members. A partitioned node can miss that message, so
+/// proof of the primary's death triggers an immediate promotion in only two cases. Either the node has received a
+/// replication frame within the last 2 s, which is how long a primary waits for an unresponsive replica node, or all
+/// other members have reported the failovers that they know of.
 ///
 /// A value without I/O or clock. `ReplicationShell` opens the connections and reads the storage.
 package struct ReplicaSet: Sendable {

@@ -133,7 +133,7 @@ package struct ReplicationMessage: Hashable, Sendable {
         self.generation = try reader.linkInteger()
         self.batch = try reader.linkInteger()
         let flags = try reader.integer(as: UInt8.self)
-        // Only a page can be the last one.
+        // The `last` flag is valid only together with the `page` flag.
         guard [0, Flag.page, Flag.page | Flag.last, Flag.comparison].contains(flags & ~Flag.more) else {
             throw LinkError(.malformed, "invalid replication flags")
         }

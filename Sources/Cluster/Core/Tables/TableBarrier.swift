@@ -36,8 +36,8 @@ package struct TableBarrier<Waiter> {
         return released
     }
 
-    /// Checks that the waiters are sorted, which `release` and `nextDeadline` rely on. If they are, no deadline is due
-    /// after `release`.
+    /// Checks that the waiters are sorted. `nextDeadline` relies on that order, and so does `release`, which could
+    /// otherwise leave an overdue waiter behind.
     package var violatedInvariant: String? {
         guard self.entries.count > 1 else { return nil }
         let isSorted: Bool = zip(self.entries, self.entries.dropFirst()).allSatisfy {

@@ -6,9 +6,9 @@ import LocalBroker
 /// Messages and subscriptions change all the time, and the reports of one round are made at slightly different moments.
 /// The check therefore considers several rounds.
 ///
-/// A table's replica is compared with the original at the same sequence number. It passes once it has been equal in any
-/// state that is no older than the original was when the check began. Retained messages have no sequence number, so
-/// each bucket must equal the first node's in one of the rounds.
+/// A table's replica is compared with the original at the same sequence number. The replica passes if the two are equal
+/// in any round, provided that this sequence number is at least the one that the original had when the check began.
+/// Retained messages have no sequence number, so each bucket must equal the asking node's in one of the rounds.
 ///
 /// A value without I/O or clock.
 package struct ClusterCheck: Sendable {

@@ -12,8 +12,8 @@ extension ClusterService {
         if !self.replicaTags.isEmpty {
             await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
         }
-        // This node may learn of further promoted replicas while it waits for its peers' stored routes. It does not
-        // wait a second time for those that it already knows.
+        // This node may learn of further promoted replicas while it waits for its peers' stored routes. Wait only for
+        // the tables of those new replicas, because the wait above has already covered the known ones.
         let overdue: Set<NodeID> = await self.run { self.state.value.failover.promotedReplicasWithoutTables } ?? []
         await self.wait(atMost: timeout) { links in
             links.failover.outbox?.routeExchange.request(forAllIn: links.failover.members.register)

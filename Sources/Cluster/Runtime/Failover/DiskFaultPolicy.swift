@@ -2,8 +2,8 @@ package import LocalBroker
 
 /// Decides what a node does about the health of its data directory. A value without I/O or clock.
 ///
-/// A failing node stops storing replicas well before it exits. If both disks of a pair fail, neither node then has an
-/// in-sync replica, and both keep serving.
+/// A node with a failing disk refuses replicas well before it exits, and exits only if it has an in-sync replica. If
+/// both disks of a two-node cluster fail, neither node has such a replica, so both keep serving.
 package struct DiskFaultPolicy: Sendable {
     package enum Action: Equatable, Sendable {
         case none

@@ -139,7 +139,8 @@ final class FailoverBacklogs {
         )
         // The sender validated these records when it queued them.
         let shares: ByteBuffer? = try? absent.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
-        // An old replica may have lacked a group's only member, whose messages must then wait here or in the outbox.
+        // Keep the share groups' routes if the replica may be stale and there is no durable outbox. Such a replica may
+        // have lacked a group's only member, whose messages must then wait in this backlog.
         if self.failover.core.failoverRecords[name]?.mayBeStale != true || self.failover.outbox?.isDurable == true {
             absent.routes = absent.routes.filter { !$0.isShared } + unreplicated
         }

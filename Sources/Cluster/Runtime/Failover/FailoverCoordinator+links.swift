@@ -46,7 +46,8 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func shouldResume(_ node: NodeID, from retained: AbsentPeer?, wasUnreachable: Bool) -> Bool {
-        // The state of a process that is proven dead may have passed to its promoted replica.
+        // This may be a restart even if `retained` is nil, because the state of a process that is proven dead may have
+        // passed to its promoted replica.
         if retained?.epoch != node.epoch, retained?.primary == nil { self.losePromotedReplicas(at: node.name) }
         if retained?.epoch != node.epoch, wasUnreachable || retained == nil, !self.isPromotedReplica(node.name) {
             self.backlogs.onUnknownProcess()

@@ -24,8 +24,8 @@ struct IsolationRecorder {
             secondsAgo: exchange(&self.wasLinked, with: isLinked) ? Self.detectionSeconds : 0
         )
         self.start = isLinked ? nil : now.earliest(self.start ?? now)
-        // Store the time only when it is needed, because a host that boots with a date in the past cannot tell old
-        // messages from new ones.
+        // Store the start of an isolation only once the node has served clients. A host may boot with a date in the
+        // past, and a start time taken from that date would make old messages look new.
         guard self.hasHadMembers, self.start != self.stored, isLinked || broker.hasServed else { return }
         self.stored = self.start
         broker.storeIsolation(self.start)

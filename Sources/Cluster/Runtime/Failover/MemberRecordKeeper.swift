@@ -88,7 +88,8 @@ final class MemberRecordKeeper {
 
     func onRetired(_ directories: [RetiredDirectory]) {
         self.records.learn(directories) { self.hub.peers[$0] != nil }
-        // This node was forgotten while it was running, and has rejoined. Its next process must be admitted too.
+        // This node was forgotten while it was running, and has rejoined. Give its data directory a new ID, or else
+        // peers would refuse the node after its next restart.
         if !self.hasRenewedID, directories.contains(where: { $0.id == self.failover.broker?.directoryID?.value }) {
             self.hasRenewedID = true
             self.failover.broker?.renewDirectoryID()

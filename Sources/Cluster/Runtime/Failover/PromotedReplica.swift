@@ -147,7 +147,7 @@ final class PromotedReplica: Sendable {
         await self.cluster.releaseClaims()
     }
 
-    /// The primary is proven dead after all, so nothing is postponed any longer.
+    /// The primary has now been proven dead, so its sessions' wills and expiry are no longer postponed.
     func confirmDeath() async {
         guard !self.notice.isPrimaryDead, !Task.isCancelled else { return }
         self.broker.onProvenDead(bootEpoch: self.notice.primary.epoch)

@@ -148,8 +148,8 @@ extension PromotionShell {
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes: Bool = !self.isStopping && !isDone
         let replica: StoredReplica? = isDone ? nil : self.promoted[notice.primary]?.replica
-        // A failover of the member's next data directory supersedes this failover but recovers none of its sessions, so
-        // this replica may still be needed.
+        // The member may have returned with a new data directory and failed over again. That later failover supersedes
+        // this one but recovers none of this replica's sessions, so the replica may still be needed.
         let isAwaited =
             self.failover.hasFailedOver(notice.primary)
             && self.failover.members.register.awaitsSessions(of: notice.primary)
@@ -172,7 +172,8 @@ extension PromotionShell {
     private func complete(_ promotedReplica: PromotedReplica) {
         let primary: NodeID = promotedReplica.notice.primary
         self.announceEnd(of: promotedReplica.notice.node, isDone: true)
-        // A detached replica, which has a derived name, only adds messages to sessions that are elsewhere already.
+        // Do not list the promotion of a detached replica, which has a derived name, as a completed failover. It only
+        // adds messages to sessions that are elsewhere already.
         if !primary.name.isPromotedReplicaName {
             self.completed.append((promotedReplica.notice, promotedReplica.recoveredSessionCount, self.hub.loop.now))
             self.completed = self.completed.suffix(Self.completedMax)

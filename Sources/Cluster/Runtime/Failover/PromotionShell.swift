@@ -104,7 +104,8 @@ final class PromotionShell {
     var lacks: (_ batch: UInt64, _ process: NodeID) -> Bool = { _, _ in false }
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
     var unsafeMessages: UInt64 = 0
-    /// The last batch that this node's in-sync replicas have, unless the named member holds one of them.
+    /// The last batch that all of this node's in-sync replicas have; nil if there are none, or if the named member
+    /// holds one of them.
     var replicatedElsewhere: (String) -> UInt64? = { _ in nil }
     /// This node's in-sync replica nodes; nil if it wants only one.
     var replicaNodes: (() -> [NodeID])?
@@ -165,8 +166,8 @@ final class PromotionShell {
 
     func onAlive(_ node: NodeID) {
         guard !self.failover.isPromotedReplica(node.name) else { return }
-        // The adopter's replica was deleted after the failover, and the member may fail again before it sends a new
-        // list of replica nodes.
+        // Record that the adopter of this member's sessions no longer has a replica, which it deleted after the
+        // failover. The member may fail again before it sends a new list of replica nodes.
         if let adopter: String = self.failover.core.adopters[node.name] {
             self.order.onNoReplica(of: node, at: adopter)
         }
@@ -317,7 +318,8 @@ final class PromotionShell {
 
     /// Whether a completed failover has recovered every acknowledged message that the replica here has.
     private func isRecovered(_ primary: NodeID) -> Bool {
-        // A replica in the primary's list was in sync, even if it lacks the last unacknowledged batches.
+        // If the primary listed the adopter's replica as in sync, that replica had every acknowledged message. Its
+        // batch number then does not matter, because any batches that it lacked were unacknowledged.
         let wasInSync: Bool =
             self.failover.core.adopters[primary.name].map { self.order.isInSync($0, for: primary) } ?? false
         return self.failover.core.isRecovered(

@@ -82,7 +82,7 @@ final class RegisterKeeper {
         if self.register != self.sent { self.failover.records.update() }
     }
 
-    /// Refutes what other nodes have recorded about members that respond here.
+    /// Records the members with working links as present, which overrides any contrary reports from other nodes.
     func onHeartbeat() {
         for peer in self.members where peer.outgoing.isResponsive && peer.incoming != nil {
             self.onPresent(NodeID(name: peer.name, epoch: peer.epoch))

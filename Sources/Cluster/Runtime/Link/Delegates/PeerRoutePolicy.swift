@@ -1,6 +1,6 @@
 import DunlinClusterCore
 
-/// Decides where the broker's routes to a peer differ from that peer's subscription table.
+/// Decides how the broker's routes to a peer differ from that peer's subscription table.
 ///
 /// Called on the link loop.
 protocol PeerRoutePolicy: AnyObject {

@@ -27,8 +27,8 @@ final class ConnectionAnnouncer {
         self.sentSerial = serial
     }
 
-    /// Sends the entries that are due. It writes even if that fills the socket, because no message may overtake them.
-    /// The size of the connection log bounds their number.
+    /// Sends the entries of the connection log that are due. They are written even if the socket is full, because no
+    /// message may overtake them. The size of the log limits how many there can be.
     func send(before occasion: ConnectionCursor.Occasion) throws(LinkError) {
         try self.sendDirect()
         let end: UInt64 = self.cursor.relayEnd(before: occasion, peers: self.hub.peers.count)

@@ -204,7 +204,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             }
         case .publishOnce(let batch):
             self.publish(batch, from: peer, position: nil) {}
-            // If this node fails, the time of its last acknowledgement shows where its clients' replay begins.
+            // Acknowledge QoS 0 messages regularly too. If this node fails, the time of its last acknowledgement
+            // determines where the failover replay for its clients begins.
             if self.hub.lastContacts != nil, self.lastHeard - self.lastResponded > .milliseconds(20) {
                 self.unacknowledged += 1
             }

@@ -202,7 +202,8 @@ final class LinkFeed {
     }
 
     private func send(_ part: RetainedPart) throws(LinkError) {
-        // Another shard may have accepted a client and retained its message just before the part was read.
+        // Announce new client connections first, because no message may overtake them. Another shard may have accepted
+        // a client and stored its retained message just before this part was read.
         try self.connections.send(before: .messages)
         let batch = RecordBatch(count: part.count, sequenced: 0, records: part.records)
         try self.output.send(.retainedRecords(batch, isLast: part.isLast))

@@ -4,8 +4,8 @@ package import NIOCore
 
 /// The broker's interface to the links. Everything is called on the link loop.
 ///
-/// The links know `PeerOutlet`, from which they take messages, but not the broker itself. `ClusterHost` implements this
-/// with the real one; tests have their own.
+/// The links use `PeerOutlet`, from which they take messages, but never the broker itself. `ClusterHost` implements
+/// this protocol with the real broker, and tests have their own implementations.
 package protocol LinkHost: AnyObject {
     // MARK: Peers
 
@@ -58,8 +58,8 @@ package protocol LinkHost: AnyObject {
     ///   - routed: the batch's receivers, if it was matched in advance.
     ///   - position: the position in the peer's stream after this batch; nil for QoS 0. It is never stored before the
     ///     messages that must be stored.
-    ///   - stored: called once the QoS 1 and 2 messages are stored, if the result is false.
-    /// - Returns: whether everything that must be stored already is.
+    ///   - stored: called once the QoS 1 and 2 messages are stored, but only if this method returns false.
+    /// - Returns: true if none of these messages is still waiting to be stored.
     func publish(
         _ batch: RecordBatch,
         from peer: PeerOutlet,

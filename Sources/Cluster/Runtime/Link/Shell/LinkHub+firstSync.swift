@@ -28,14 +28,15 @@ extension LinkHub {
     private func isMember(_ name: String) -> Bool { self.admission?.isMember(name) ?? true }
 
     func linkedCount(besides name: String) -> UInt16 {
-        // A promoted replica gets its members from its host.
+        // Report no count to or from a promoted replica, which learns of the members from its host, not from gossip.
         guard !name.isPromotedReplicaName, !self.configuration.name.isPromotedReplicaName else { return 0 }
         let linked = self.peers.values.filter { $0.name != name && $0.outgoing.feed != nil }
         return UInt16(clamping: linked.count { self.isMember($0.name) })
     }
 
-    /// Whether gossip has reported as many members as this node's peers have. It may report them one at a time, and a
-    /// member that is still unknown may have sessions of this node's clients, or messages for them.
+    /// Whether this node knows of at least as many members as any peer has reported links to. Gossip may report members
+    /// one at a time, and a member that is still unknown may have sessions of this node's clients, or messages for
+    /// them.
     var knowsAllMembers: Bool {
         self.mostLinked.count == 0 || self.peers.keys.count { self.isMember($0) } > self.mostLinked.count
     }

@@ -276,7 +276,7 @@ extension LinkHub {
             isInOutbox: peer.outlet?.backing != nil
         )
         guard disposal != .storedElsewhere else { return }
-        // These messages could not go to other group members as long as the member might return.
+        // Reassign the remaining share group messages, which had to stay in the backlog while the member might return.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
         // Nothing is lost if there is an outbox, which releases a backlog only if no persistent session needs it.
