@@ -160,7 +160,7 @@ public final class Console: Service {
 
     /// Checks that the port is available by binding it briefly.
     ///
-    /// - Parameter ports: ports that will be free by the start.
+    /// - Parameter ports: the ports of a running node that this one will replace. They are assumed to be available.
     /// - Throws: the error with which `start` would fail.
     package func checkPort(skipping ports: Set<Int>) async throws {
         let (host, port) = (self.configuration.host, self.configuration.port)

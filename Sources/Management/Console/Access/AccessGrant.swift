@@ -1,6 +1,7 @@
 import NIOCore
 
-/// The authorization of an event stream or a WebSocket, which can outlast the token or login that opened it.
+/// The authorization of an event stream or a WebSocket. It is checked repeatedly, because the connection can stay open
+/// after its token or login has become invalid.
 struct AccessGrant: Sendable {
     private static let checkInterval: TimeAmount = .seconds(1)
 

@@ -77,7 +77,8 @@ final class ConsoleLogins: Sendable {
         return token
     }
 
-    /// Serves `node token`. A script may run it for every request, so beyond a limit, calls within ten minutes share a token.
+    /// Returns a token for `node token`, which a script may run for every request. Once there are
+    /// `ConsoleSessions.countMax` such logins, calls by the same issuer share one token for ten minutes.
     func openForCommand(issuer: String?) async -> (token: String, seconds: Int) {
         let now: NIODeadline = .now()
         let sessions: ConsoleSessions = self.access.withLock { $0.sessions }

@@ -6,8 +6,9 @@ struct BridgeMetrics: Sendable {
 
     var all: [Metric] { [self.connected, self.queuedMessages, self.deadLetters, self.messages] }
 
-    /// Omits orphans and idle standbys, so that 0 always means an outage. An alert then needs no aggregation, which
-    /// would let one gateway hide the outage of another whose bridge has the same name.
+    /// Omits orphaned bridges and standbys without queued messages, so that 0 always means an outage. A Prometheus
+    /// alert then need not aggregate over nodes. Aggregation would let one gateway hide the outage of another whose
+    /// bridge has the same name.
     private var connected: Metric {
         let series: [(String, Int)] = self.items.compactMap { (item: BridgesRequest.Item) -> (String, Int)? in
             switch item.state {

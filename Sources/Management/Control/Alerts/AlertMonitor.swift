@@ -59,7 +59,8 @@ package final class AlertMonitor: Sendable {
         return condition.alerts
     }
 
-    /// - Parameter check: compares the nodes, unless that was done a moment ago. Nil for a node without links.
+    /// - Parameter check: compares the nodes as `node check` does. It is not called if a recent result can be reused.
+    ///   Nil for a node without links.
     package func respond(
         _ request: AlertsRequest,
         on node: StatusCollector,

@@ -1,6 +1,7 @@
 package import NIOCore
 
-/// Decides when alerts begin and end. Its input is surveys, which also report brief and flapping conditions.
+/// Decides when alerts begin and end, smoothing out brief and flapping conditions. Its input is a series of surveys,
+/// each of which lists the conditions that the nodes report at that moment.
 ///
 /// This type performs no I/O and reads no clock.
 package struct AlertTracker: Sendable {
@@ -21,7 +22,7 @@ package struct AlertTracker: Sendable {
     private static let graceTime: TimeAmount = .seconds(10)
     /// How long an ended alert counts towards flapping, and how long a flapping one can outlast its condition.
     private static let flapMemory: TimeAmount = .hours(1)
-    /// How long a restarted node has to find its earlier alerts again.
+    /// How long after a restart an alert that is detected again keeps its original start time.
     private static let restoreTime: TimeAmount = .minutes(2)
 
     private var entries: [String: Entry] = [:]

@@ -8,7 +8,8 @@ package struct HealthSchedule: Sendable {
     private static let burst: Int = 30
 
     private var sent: (outline: [String], time: NIODeadline)?
-    /// The time until which the messages sent so far would last if each used up one `sustainedInterval`.
+    /// The state of the rate limit. Each message advances this time by `sustainedInterval`, and no message is sent that
+    /// would put it more than `burst` intervals in the future.
     private var pacedUntil: NIODeadline = .distantPast
 
     package init() {}

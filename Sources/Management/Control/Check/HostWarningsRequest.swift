@@ -33,7 +33,8 @@ package struct HostWarningsRequest: ControlRequest {
                 """
         }
 
-        /// Whether the file has the command of releases before 0.7.0, on a system where `/bin` is a symbolic link.
+        /// Whether `keepalived.conf` runs `/bin/sh`, as configured by releases before 0.7.0, on a system where `/bin`
+        /// is a symbolic link. keepalived 2.3 refuses such a command.
         private static var hasRefusedScript: Bool {
             var status = stat()
             guard lstat("/bin", &status) == 0, status.st_mode & S_IFMT == S_IFLNK,

@@ -44,7 +44,8 @@ struct DirectoryJournal: Sendable {
             reached.sequence += 1
         }
         let hasMore: Bool = reached != self.position
-        // Only bucket pages can split an oversized record.
+        // The next record is too large for this response. Send digests so that the peer asks for bucket pages, which
+        // can split a record.
         if hasMore, records.isEmpty { return .digests(digests: directory.digests, position: self.position) }
         return .changes(records: records, position: reached, hasMore: hasMore)
     }

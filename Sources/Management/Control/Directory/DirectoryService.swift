@@ -9,7 +9,7 @@ package final class DirectoryService: Sendable {
     struct Timing: Sendable {
         /// The time between periodic pulls, and between retries of a failed write.
         var interval: Duration = .seconds(5)
-        /// How long a change waits for members that are neither dead nor responding.
+        /// How long a change waits for unresponsive members that have not been declared dead.
         var confirmation: Duration = .seconds(8)
         /// The timeout for each of the two steps before this node confirms a peer's change: pulling the change, and
         /// then storing and enforcing it. Both timeouts together are shorter than the request's timeout.

@@ -7,7 +7,7 @@ import Synchronization
 
 /// Collects the parts of an `ImportBatch`, and imports it.
 package final class ImportReceiver: Sendable {
-    /// How long an incomplete upload is kept, as when its command was interrupted.
+    /// How long an incomplete upload, such as that of an interrupted command, is kept.
     private static let uploadTime: Duration = .seconds(300)
 
     private let upload: Mutex<(batch: UInt64, bytes: ByteBuffer, expiry: Task<Void, Never>)?> = Mutex(nil)

@@ -37,8 +37,9 @@ package struct AbsentMembers: Sendable {
     /// The members that have failed and are not replaced.
     package var dead: [String] { self.unreplaced.filter { !$0.hasLeft }.map(\.name) }
 
-    /// The replaced members that need the operator's attention again. Each costs storage until it is forgotten, so a
-    /// series of nodes that replace each other must not accumulate unnoticed.
+    /// The members with a data directory that left and were replaced, and whose replacement is now gone too. They raise
+    /// an alert, because each uses storage until it is forgotten, and repeated replacements would accumulate them
+    /// unnoticed.
     private var accumulated: [MemberAbsence] {
         self.all.filter { $0.hasLostReplacement && self.durable.contains($0.name) }
     }

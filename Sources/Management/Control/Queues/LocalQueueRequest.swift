@@ -64,7 +64,7 @@ package struct LocalQueueRequest: ControlRequest {
         scan.position = clients.first == self.place?.client ? self.place?.position : nil
         var result = QueueRequest.Response(queue: scan.queue)
         defer { self.log(deleted: result.deleted, status) }
-        // Listed messages are returned at once, which keeps the response small.
+        // Stop after the first step that lists any messages, to keep the response small.
         while let client: String = clients.first, result.items.isEmpty, .now() < deadline {
             let part: QueueScan.Part = try await Self.step(scan, client, status.broker)
             result.items = part.messages.map { QueueRequest.Item($0, of: client, on: status.identity.name, now: now) }

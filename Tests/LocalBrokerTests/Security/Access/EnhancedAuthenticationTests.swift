@@ -308,7 +308,8 @@ struct EnhancedAuthenticationTests {
             #expect(try await eventually { clock.count > before })
             #expect(clock.end().allSatisfy { $0 == .seconds(1000) })
             try await refused
-            // Data that is too large for a packet only causes this client to be refused.
+            // If the authenticator returns data that is too large for a packet, the only effect is that this client is
+            // refused.
             try await broker.expectRefused(Self.connect([7], method: "ECHO"), .implementationSpecificError)
             try await broker.expectRefused(Self.connect([8], method: "ECHO"), .implementationSpecificError)
         }

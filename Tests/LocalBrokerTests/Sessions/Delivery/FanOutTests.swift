@@ -126,7 +126,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a message does not join a fan-out batch that has begun, is awaited, is full or has another publisher")
+    @Test("a fan-out batch accepts no more messages once started, full or followed by a callback or another publisher")
     func apart() async throws {
         try await Self.run { shard, publisher, other in
             Self.publish(shard, "many", publisher)

@@ -3,7 +3,7 @@ import Testing
 @testable import LocalBroker
 
 struct OlderJobTurnsTests {
-    @Test("a share group member gets older jobs from offline members only after its own waiting jobs are sent")
+    @Test("a share group member takes over offline members' messages only after its own backlog has been sent")
     func aTurnBeginsOnlyWhenTheMemberHasTakenWhatWasWaiting() {
         var turns = OlderJobTurns(sent: 100, waiting: 10)
         turns.review(sent: 109, room: 1000)
@@ -13,7 +13,7 @@ struct OlderJobTurnsTests {
     }
 
     @Test(
-        "a share group member accepts as many older jobs as it was sent, limited by its queue room and by 512",
+        "a share group member takes over as many messages as it was sent, up to its free queue space and 512",
         arguments: [(20, 1000, 20), (20, 3, 3), (5000, 9000, 512)]
     )
     func aTurnAdmitsAsManyJobsAsTheMemberHasTaken(taken: UInt64, room: Int, expected: Int) {
@@ -25,7 +25,7 @@ struct OlderJobTurnsTests {
         #expect(!turns.isOpen)
     }
 
-    @Test("a share group member that reconnects gets older jobs although its count of sent jobs restarts at zero")
+    @Test("a reconnected share group member takes over offline members' messages although its sent count is reset")
     func aNewConnectionCountsFromZero() {
         var turns = OlderJobTurns(sent: 1000, waiting: 2)
         turns.review(sent: 0, room: 10)

@@ -132,7 +132,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a full retained store refuses MQTT 5 messages at QoS 1 and 2, and others are delivered but not retained")
+    @Test("if the retained store is full, MQTT 5 messages at QoS 1 and 2 are refused, and others are only delivered")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")
@@ -193,7 +193,8 @@ struct RetainedDeliveryTests {
             for (topic, stamp) in [("t", tomorrow), ("u", tomorrow + 1)] {
                 try await peer.publish(topic, "of tomorrow", stamp: stamp)
                 var last = stamp
-                // Both nodes would use the next timestamp now, so messages get even ones and deletions odd ones.
+                // Both nodes would choose the timestamp right after the one from tomorrow. To avoid a tie, messages get
+                // even timestamps and deletions get odd ones.
                 for payload in ["", "x", "y", ""] {
                     try await publisher.publish(topic, payload, .atLeastOnce, retain: true)
                     let found = octets(topic).withUnsafeBytes { broker.broker.retained.stamp(topic: $0) }

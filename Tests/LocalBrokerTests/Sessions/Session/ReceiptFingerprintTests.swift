@@ -17,7 +17,7 @@ struct ReceiptFingerprintTests {
         return set
     }
 
-    @Test("after a reconnect, unresumed QoS 2 exchanges count as abandoned once the client releases a new message")
+    @Test("QoS 2 exchanges that a reconnected client does not resume are abandoned once it sends PUBREL for a new one")
     func abandonedAfterRelease() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
