@@ -46,8 +46,8 @@ extension Broker {
     /// Whether the stored sessions may lack something that an existing replica has, because the database was repaired.
     package var isStorageIncomplete: Bool { self.storage?.host.isIncomplete ?? false }
 
-    /// A replica of this process is in sync. Any earlier replica has been promoted by now, so the next start can rely
-    /// on the stored position again.
+    /// Call when a replica of this process is in sync. It clears the mark that a database repair has left. Any earlier
+    /// replica has been promoted by now, so the next start can rely on the stored batch position again.
     package func onReplicaInSync() {
         guard self.isStorageIncomplete else { return }
         self.shared.mailboxes[Shard.linkShard].post(

@@ -162,13 +162,15 @@ extension BrokerStorage {
             // session has received them.
             let known: SessionQueue = loading.isResidualQueue ? SessionQueue() : session.state.queue
             if !loading.wasProvisional || loading.isResidualQueue {
-                // A replica that was promoted before has also queued messages that its primary never had.
+                // If this replica was promoted before, it has also queued messages that its primary never had, so none
+                // of its queue counts as inherited.
                 let wasPromoted: Bool = promotion != nil && self.lastBootEpoch != 0
                 session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? SessionQueue() : known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
             if hadPeers || promotion != nil || session.state.history != nil {
-                // With stored identifiers, all messages that may have been sent are marked as in flight.
+                // With stored identifiers, all messages that may have been sent are already marked as in flight, so the
+                // ledger does not need the queue.
                 session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : SessionQueue())
                 session.state.ledger?.addHome(
                     SessionHome(
@@ -341,7 +343,7 @@ extension BrokerStorage {
             counts.add(delivery.message)
             last = max(last, delivery.message)
             if loadingSession(of: delivery)?.isOutbox == true { return false }
-            // A residual queue's messages may have to move to another session.
+            // Always read a residual queue's messages, because they may have to move to another session.
             if loadingSession(of: delivery)?.isResidualQueue == true { return true }
             let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax
             let memory = hasRoom ? self.queueMemoryBytes : 0

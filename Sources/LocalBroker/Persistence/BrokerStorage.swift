@@ -463,7 +463,7 @@ struct BrokerStorage: Sendable {
         do {
             try await self.storage.close()
         } catch {
-            // Everything that was acknowledged has been written.
+            // The error can be ignored, because everything that was acknowledged has been written.
         }
     }
 

@@ -121,7 +121,8 @@ package struct FailedPrimaries: Sendable {
         var primary = self.sessions[session] ?? self.other
         let known = Dictionary(primary.messages.map { ($0.packetID, $0.batch) }) { max($0, $1) }
         let latest = primary.messages.sorted { $0.batch > $1.batch }
-        // An identifier that became free long ago is no different from one that was never used.
+        // Keep only the most recently freed identifiers. One that became free long ago can be treated like one that was
+        // never used.
         if latest.count > FreedIdentifiers.countOfSession {
             primary.batch = max(primary.batch, latest[FreedIdentifiers.countOfSession].batch)
         }

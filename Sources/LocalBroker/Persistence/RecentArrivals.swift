@@ -88,7 +88,8 @@ struct RecentArrivals: Sendable {
         return number
     }
 
-    /// - Returns: nil if no known message can follow, or the free values are used up.
+    /// Returns an unused number that fits between `last` and the later messages that are already numbered. Returns nil
+    /// if no such message is known, or the free values are used up.
     private mutating func freeNumber(behind last: UInt64, shardCount: Int) -> UInt64? {
         let sequence = last >> 6
         guard let known = self.sequences, (known.lowerBound..<known.upperBound).contains(sequence),

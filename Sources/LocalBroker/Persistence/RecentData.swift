@@ -103,7 +103,8 @@ struct RecentData {
         stored.record.withUnsafeBytes { record in
             guard let message = MessageRecord.read(record) else { return false }
             if message.id.isWill { return Self.isRecentWill(message, since: start) }
-            // The outbox records no times, and is empty while all members are linked.
+            // The outbox records no times. It is empty while all members are linked, so all its messages count as
+            // recent.
             return isInOutbox || PublicationTime.of(message) ?? 0 >= start.date
         }
     }

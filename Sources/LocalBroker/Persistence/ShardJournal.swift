@@ -150,7 +150,7 @@ struct ShardJournal {
             promise.submittedPart = self.promise
             promise.barrier = self.lastNumber + 1
         } else if promise.peerWaits > 0 {
-            // A link acknowledgement also covers all earlier messages.
+            // A link acknowledgement also covers all earlier messages, so it must wait for the last ticket too.
             promise.barrier = self.lastNumber
         }
         return promise
@@ -526,7 +526,8 @@ extension Shard {
         promise.afterwards.append {
             guard !promise.isPartial else { return self.whenComplete(promise, body) }
             if promise.outcome == .stored { return body() }
-            // A stopping node gets no new replica, and each further attempt would keep its writer running.
+            // Do not retry while stopping: the node gets no new replica, and each further attempt would keep its writer
+            // running.
             if !self.isStopping { self.whenStored(body) }
         }
     }

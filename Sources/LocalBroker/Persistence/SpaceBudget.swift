@@ -32,7 +32,8 @@ struct SpaceBudget: Sendable {
         return self.hasBacklog ? 0 : max(0, self.available - self.submitted - self.margin)
     }
 
-    /// Whether deletions have freed so much that waiting is unlikely to allow a larger transaction.
+    /// Whether deletions have freed at least the size of the reserve. Waiting is then unlikely to free enough for a
+    /// transaction that still does not fit, so that transaction may be split.
     var hasReusableSpace: Bool { self.space.map { $0.reusable >= $0.reserve } ?? false }
 
     private var margin: Int { (self.space?.reserve ?? 0) / 8 }

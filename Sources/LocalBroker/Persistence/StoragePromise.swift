@@ -21,8 +21,8 @@ final class StoragePromise {
     var peerWaits: Int = 0
     /// Link positions that must not be stored while this promise is deferred.
     var positions: [PeerPosition] = []
-    /// For a deferred promise: the ticket that it needs in addition to `ShardJournal.barrier`, and the promise for
-    /// those of its tick's deliveries that were submitted at once.
+    /// A deferred promise needs the ticket `barrier` in addition to `ShardJournal.barrier`. If some deliveries of its
+    /// tick were submitted at once, `submittedPart` is the promise for those deliveries.
     var barrier: UInt64 = 0
     var submittedPart: StoragePromise?
     /// The other shards that have yet to confirm this tick's QoS 1 messages. Only connections wait for them.

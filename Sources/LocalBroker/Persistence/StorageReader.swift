@@ -95,7 +95,7 @@ struct StorageReader {
     }
 
     private func messageNumbers(of session: UInt64, after: UInt64, limit: Int) async throws -> [UInt64] {
-        // Unlike a general read, a summary stops at the end of the session.
+        // Prefer SQLite's `tail` query, which stops at the end of the session, unlike a general read.
         if let database = self.storage as? SQLiteStorage {
             return try await database.tail(of: session, after: after, limit: limit).messages
         }

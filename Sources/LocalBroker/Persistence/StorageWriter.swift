@@ -37,7 +37,7 @@ final class StorageWriter: Sendable {
     }
 
     enum Postponed: Sendable {
-        /// The submission itself is written in full.
+        /// Only messages of earlier submissions are postponed. This submission is written in full.
         case earlierMessages
         case ownMessages
     }

@@ -35,7 +35,7 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
-    @Test("a member that left gracefully loses its replacement when that node leaves, but not when it merely fails")
+    @Test("a lost replacement is reported when it leaves, but only if the member it replaced had left gracefully")
     func lostReplacement() {
         var register = Self.register("left", "failed", "second", "third")
         register.onLeft("left")
@@ -67,7 +67,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("if a member fails after a new node has joined, that node replaces it only if it has three or more peers")
+    @Test("a new node replaces a member that fails later only if it joined at least three running members")
     func laterFailure() {
         func choice(
             peers: Set<String>,

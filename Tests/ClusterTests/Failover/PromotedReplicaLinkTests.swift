@@ -275,7 +275,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "a primary that is unaware of its failover must wait 0.5 s for a link, or 5 s while its replica is promoted",
+        "a primary unaware of its failover gets no link for 0.5 s, or for 5 s while its replica is promoted",
         arguments: [true, false]
     )
     func refusesUninformedPrimary(isPromoted: Bool) {

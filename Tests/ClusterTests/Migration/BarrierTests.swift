@@ -70,7 +70,7 @@ struct BarrierTests {
         #expect(self.receive(residual, from: "a") == [.send(.barrierPassed(1, wasLaggingPeer: true), to: "x")])
     }
 
-    @Test("a will barrier does not wait for the promoted replica's own sessions, which are waiting for it")
+    @Test("a will barrier does not wait for migrations from the promoted replica that sent the barrier")
     mutating func ownSessions() {
         _ = self.core.onLinkUp("x", now: self.now)
         _ = self.beginMigration(from: "x")

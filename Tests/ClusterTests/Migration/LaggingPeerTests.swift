@@ -328,7 +328,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migration's source takes a session back from a briefly unreachable destination only if it has restarted",
+        "a migration's source takes a session back from a returning destination only if that node has restarted",
         arguments: [true, false]
     )
     func waitsForReplicaNode(isSameProcess: Bool) throws {
@@ -369,7 +369,7 @@ struct LaggingPeerTests {
         #expect(core.onMessage(taken, from: "b", now: self.now) == [.leave(key, keepsRoutes: false)])
     }
 
-    @Test("a migration's source ends a backlog without a marker if the lagging peer is dead or no routes are left")
+    @Test("a migration's source sends an empty final backlog if the lagging peer is dead or its routes are gone")
     func handsOffNothing() {
         var (core, key, _) = self.source()
         #expect(core.onLost("x", now: self.now) == [.takeResidual(key, node: self.x)])

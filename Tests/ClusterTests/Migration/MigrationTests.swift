@@ -115,7 +115,7 @@ struct MigrationTests {
                     let before = next.messageCount
                     _ = try await eventually(within: 2) { next.messageCount > before + 20 }
                 }
-                // The migrations do not guarantee that every publisher has made progress.
+                // Wait until every publisher has made progress, which the migrations alone do not guarantee.
                 for publisher in publishers { _ = try await eventually { publisher.completed > 80 } }
             } catch {
                 Issue.record("move \(migrations): \(error)")
@@ -127,7 +127,7 @@ struct MigrationTests {
         }
         let last = client
         let all = sent.values.reduce(0) { $0 + 2 * $1 }
-        // Some QoS 1 messages are duplicated.
+        // Count distinct messages, because QoS 1 messages may be duplicated.
         #expect(
             try await eventually {
                 guard last.messageCount >= all else { return false }

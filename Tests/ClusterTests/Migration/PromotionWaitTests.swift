@@ -201,7 +201,7 @@ struct PromotionWaitTests {
         #expect(self.finishes(core.onMessage(response, from: "a", now: self.now), number))
     }
 
-    @Test("a source that was declared dead during a migration restarts it, and the first part is discarded")
+    @Test("if a source that was declared dead restarts a migration, the destination discards the first attempt")
     func beginsAgain() {
         var core = self.core()
         let number = self.connect(&core)

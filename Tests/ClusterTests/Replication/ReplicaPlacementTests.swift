@@ -129,7 +129,7 @@ struct ReplicaPlacementTests {
         }
     }
 
-    @Test("replica placement ranks an unresponsive member last, and skips one that refuses for a while")
+    @Test("replica placement ranks an unresponsive member last, and skips one that is short of disk for 30 s")
     func failed() {
         var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)

@@ -205,7 +205,7 @@ struct TableTests {
         #expect(throws: LinkError.self) { try table.onSnapshotEntries([self.change("z", 1)]) }
     }
 
-    @Test("a node requests a peer's retained messages when the digests first differ, and again only if that persists")
+    @Test("a node requests a peer's retained messages at the first digest mismatch, and again only if it persists")
     func retainedGracePeriod() {
         var sync = RetainedSync()
         var requested = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]

@@ -186,7 +186,8 @@ extension Shard {
         return .here(self.describe(session, ClientSelection.Filter()))
     }
 
-    /// Whether the client of a departing session has another session on this node.
+    /// Whether the client of a departing session still belongs to this node, because it has another session here or
+    /// because this session has not left yet.
     private func hasOtherSession(_ session: Session) -> Bool {
         guard let location = self.shared.directory.location(of: session.clientID) else { return false }
         // A migrating session belongs to the source until the destination has it.

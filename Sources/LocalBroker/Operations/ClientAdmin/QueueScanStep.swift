@@ -77,7 +77,8 @@ final class QueueScanStep {
         guard entry.state != .done, self.shares?.contains(entry.share) != false else { return false }
         guard self.scan.makesRoom else { return self.scan.matches(record) }
         guard entry.state == .waiting else { return false }
-        // A bridge must remember the retained messages that it drops, which only `BridgeQueue` does.
+        // Skip a bridge's retained messages. The bridge must remember those that it drops, and only `BridgeQueue`
+        // records them.
         if !(self.session.isBridge && entry.retain), self.scan.matches(record) { return true }
         let expiry = MessageRecord.expiry(of: record)
         if expiry != 0, self.part.earliestExpiry == 0 || expiry < self.part.earliestExpiry {

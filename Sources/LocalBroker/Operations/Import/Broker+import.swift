@@ -84,7 +84,7 @@ extension Broker {
         } catch {
             throw error.withSettingName
         }
-        // The receipt does not wait for QoS 0 messages.
+        // The receipt does not wait until QoS 0 messages are stored, so wait for a write on every shard.
         if self.shared.storage != nil { try await self.awaitEachShard { $0.requireWrite() } }
         return outcomes
     }

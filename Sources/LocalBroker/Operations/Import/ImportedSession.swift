@@ -73,7 +73,8 @@ extension SessionState {
         self.needsNoRepeated = true
         for packetID in imported.receivedPacketIDs { _ = self.received.insert(packetID) }
         try self.add(imported.subscriptions, limits, shared.topicLimits)
-        // mosquitto's limits count only payloads, and exclude one window of messages even for an offline client.
+        // Apply the queue limits as mosquitto does: count only payloads, and exclude as many messages as may be in
+        // flight, even for an offline client.
         let counted: ArraySlice<ImportedSession.Delivery> = imported.deliveries.dropFirst(limits.maximumInflight)
         guard counted.count(where: { $0.state == .queued }) <= limits.maximumQueuedMessages else {
             throw .exceeds("max-queued-messages")

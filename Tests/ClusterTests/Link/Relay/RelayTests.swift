@@ -88,7 +88,7 @@ struct RelayTests {
         try await partition.stop()
     }
 
-    @Test("repeated network partitions lose, duplicate and reorder no QoS 1 or 2 message")
+    @Test("QoS 1 and 2 messages arrive once and in order across repeated network partitions")
     func changes() async throws {
         // On a busy machine, the default timeouts can close the link to the relay or give up on its response.
         let partition = try await self.makePartition {
