@@ -10,9 +10,9 @@ import Darwin
 
 /// Sets aside the contents of a data directory that its cluster has replaced or forgotten.
 ///
-/// The running node only creates an empty folder. The next start moves the files into it and then renames it, so a power
-/// loss in between cannot leave a part of the old data in use. The database that replaces them is written first, and
-/// moved into place last.
+/// The running node requests the move by creating an empty folder. The next start moves the files into that folder and
+/// only then renames it, so a power loss in between cannot leave a part of the old data in use. The new database is
+/// written before the old files are moved, and is put in place last.
 package enum RetiredData {
     private static let pendingName: String = "retiring"
     private static let recentName: String = "retiring-kept"
@@ -37,7 +37,8 @@ package enum RetiredData {
         let (database, newDatabase) = ("\(directory)/\(SQLiteStorage.fileName)", "\(recent)/\(SQLiteStorage.fileName)")
         let isRequested = access(pending, F_OK) == 0
         guard isRequested || access(newDatabase, F_OK) == 0 && access(database, F_OK) != 0 else { return nil }
-        // The old database is the first file to move, so the copy is complete once it is gone.
+        // The new database is written before the old one is moved. If the old one is gone, the new one is therefore
+        // complete already.
         if access(database, F_OK) == 0 {
             FileCopy.remove(recent)
             try await copy(directory, recent)

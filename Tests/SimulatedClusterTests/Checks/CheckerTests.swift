@@ -233,7 +233,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker excuses a resumed older session's missed message only if the publisher's node never knew it",
+        "the checker excuses a loss in a resumed older session only if the publisher's node never knew that session",
         arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
     )
     func olderSession(variant: String) throws {

@@ -176,7 +176,7 @@ struct ClusterLedger {
 
     // MARK: During the run
 
-    /// Records a receipt.
+    /// Records that a client has received a message.
     ///
     /// - Returns: why the client should not have received the message at all; nil if it was recorded.
     mutating func onReceived(_ client: Int, _ publish: Publish, at time: UInt64) -> String? {

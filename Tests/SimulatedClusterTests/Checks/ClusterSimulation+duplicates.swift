@@ -79,7 +79,8 @@ extension ClusterSimulation {
         let record = self.ledger.clients[client]
         guard message.isRetained else { return false }
         let (old, new) = (record.visits[first.visit], record.visits[second.visit])
-        // A value may have been replaced while it waited for the client.
+        // The message must be the node's current retained value, unless it arrived just after CONNACK. In that case, it
+        // may have been replaced while it was queued for the client.
         let current = self.nodes[new.node].process.map { self.retained(message.topic, in: $0.broker.retained) }
         guard current == message.payload || second.time < (new.connectedAt ?? 0) + FaultHistory.second else {
             return false
@@ -215,7 +216,7 @@ extension ClusterLedger {
     }
 
     /// Whether the nodes must recognize a retransmission after the death of the publisher's node, because that node had
-    /// a replica. A share group's message may go to another member each time.
+    /// a replica. This excludes a share group's message, which may go to a different member each time.
     private func isRecognizedAsResent(_ number: Int, by client: Int) -> Bool {
         let message = self.messages[number]
         return message.qos == .exactlyOnce && self.areDeathsCertain && self.isReplicated(since: message.sentAt)

@@ -2,7 +2,7 @@ import Protocol
 
 /// Collects and describes findings. Times are in milliseconds, as in the trace.
 extension ClusterSimulation {
-    /// Records a finding. A violation ends the run, except in a survey, which goes on to check for loss.
+    /// Records a finding. A violation ends the run, unless `isSurvey` is set so that the run goes on to check for loss.
     ///
     /// - Parameter since: when the delivery in question began.
     func report(

@@ -105,8 +105,9 @@ extension ClusterSimulation {
             let later = path.filter { ($0.connectedAt ?? 0) > exit.time }
             let usesSameDisk: Bool = self.nodes[exit.node].disk != nil && later.first?.node == exit.node
             if heirs.isEmpty, !later.isEmpty, !usesSameDisk { return .historyLost }
-            // The disk has no record of an unfinished exchange, and a merge into an old replica renumbers the message.
-            // A node that fails at the moment its PUBREL arrives has not received PUBCOMP either.
+            // Without a replica, an unfinished QoS 2 exchange is forgotten: the disk has no record of it, and a merge
+            // into an old replica renumbers the message. The exchange is also unfinished if the node fails just as its
+            // PUBREL arrives, because the node has not received PUBCOMP.
             let isUnfinished: Bool = first.qos == .exactlyOnce && (first.releasedAt ?? UInt64.max) >= exit.time
             let wasPromoted: Bool = exit.node == path[0].node && self.ledger.opened.contains(path[0].epoch)
             if heirs.isEmpty, isUnfinished, wasPromoted { return .historyLost }

@@ -45,7 +45,8 @@ extension ClusterSimulation {
                 "full queues dropped \(self.ledger.dropped.count) messages, but \(inQueues) are counted"
             )
         }
-        // A node without a disk cannot know which messages a dead peer had delivered.
+        // Losses on links are checked only if all nodes have disks, because a node without a disk cannot know which
+        // messages a dead peer had delivered.
         let missing = [\Tally.deliveries, \.deletions, \.jobs, \.wills].reduce(0) {
             $0 + self.tally[keyPath: $1].excused
         }

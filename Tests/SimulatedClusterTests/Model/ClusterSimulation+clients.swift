@@ -257,7 +257,7 @@ extension ClusterSimulation {
     func onAcknowledged(_ message: Int) {
         self.log("\(message) is acknowledged")
         self.ledger.messages[message].acknowledgedAt = self.time.now
-        // An acknowledged message must be safe, so let a node die now.
+        // Occasionally crash a node at this moment, to test that an acknowledged message survives.
         let node = self.nodes[self.ledger.messages[message].node]
         self.crashSometimes(self.chance(50) ? node : self.pick(self.nodes), percent: 1)
     }
@@ -271,7 +271,8 @@ extension ClusterSimulation {
         } else {
             self.ledger.clients[client.index].deletions[publish.topic, default: []].append(self.time.now)
         }
-        // The message is stored, and the sender may not know that yet. Let a node die now.
+        // Occasionally crash the client's node at this moment, when the message is stored but its sender may not know
+        // that yet.
         guard let node = client.node else { return }
         let mayBeDuplicated = publish.qos == .exactlyOnce && client.isPersistent && node.disk != nil
         self.crashSometimes(node, percent: mayBeDuplicated ? 8 : 1)

@@ -4,7 +4,7 @@ import Testing
 struct OffloadTests {
     @Test("simulated nodes with several shards offload link jobs to their other event loops")
     func jobsLeaveTheLinkLoop() throws {
-        // With a seed that is a multiple of 3, even a single message is matched in advance.
+        // With a seed that is a multiple of 3, the link loop offloads the topic matching even for a single message.
         let simulation = try ClusterSimulation(seed: 3, profile: .links, shards: 3)
         #expect(simulation.run() == nil)
         let count: UInt64 = simulation.nodes.reduce(0) { $0 + $1.offloadedCount }

@@ -43,6 +43,7 @@ extension ClusterSimulation {
         self.move(restarted, to: self.pick(self.nodes))
         if self.seed % 2 == 0 {
             self.run(milliseconds: Double(self.random(0...60)) / 1e6)
+            // If the new session is on the node that is about to die, the client must start clean again, because
             // CONNACK does not promise that a session without subscriptions is replicated.
             if restarted.node === roles.primary { (restarted.startsClean, restarted.expectsNewSession) = (true, true) }
             self.end(roles.primary, notifiesPeers: true)

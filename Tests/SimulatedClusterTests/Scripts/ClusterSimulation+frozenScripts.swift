@@ -34,7 +34,7 @@ extension ClusterSimulation {
         }
         self.move(newClient, to: roles.primary)
 
-        // A migration needs the frozen node's marker.
+        // Migrate a session during a freeze, when the migration needs a marker from the frozen node.
         self.freeze(roles.third) {
             self.send(5, by: publisher)
             self.move(returning, to: roles.replicaNode)

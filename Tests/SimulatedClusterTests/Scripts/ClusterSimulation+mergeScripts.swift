@@ -85,7 +85,8 @@ extension ClusterSimulation {
         }
         self.end(roles.replicaNode, notifiesPeers: true)
         self.startAndWait(roles.replicaNode)
-        // A node that learns of its failover while it starts discards all of its sessions anyway.
+        // Start the primary in isolation. If it learned of its failover during startup, it would discard all of its
+        // sessions.
         self.isolate(roles.primary)
         self.switchOn(roles.primary)
         self.runUntilViolation(milliseconds: 3_000)
@@ -167,7 +168,7 @@ extension ClusterSimulation {
         self.healPartition()
     }
 
-    /// The node whose name loses a tie adopts a session, and then freezes.
+    /// The replica node whose name sorts first, and which therefore loses a tie, adopts a session and then freezes.
     func mergeTwoProvisionalCopies() {
         self.ledger.reportsAllAnomalies = true
         let pairs = self.nodes.compactMap { node in self.replicaNode(of: node).map { (node, $0) } }

@@ -168,7 +168,8 @@ extension ClusterSimulation {
         }
         if isKilled { self.switchOff(host, gracefully: false) } else { self.isolate(roles.primary) }
         let publisher = self.join(roles.primary, isPersistent: false)
-        // The links' backlogs for a promoted replica and for a member last 10 and 30 minutes.
+        // Publish before and after the links' backlogs expire, which takes 10 minutes for a promoted replica and 30
+        // minutes for a member.
         for minutes: UInt64 in [0, 15, 25] {
             self.time.skip(nanoseconds: minutes * 60 * FaultHistory.second)
             self.runUntilViolation(milliseconds: 8_000)

@@ -108,7 +108,7 @@ extension ClusterSimulation {
         self.waitForProvisionalSessions(of: [subscriber])
         self.publishSteadily(by: [publisher], seconds: 2)
         self.wait("all messages are acknowledged") { !publisher.hasUnacknowledged }
-        // Without the backlog, only the provisional session has the messages.
+        // Forget the primary to discard the backlog for it, so that only the provisional session has the messages.
         if let process = roles.replicaNode.process {
             self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(roles.primary.name) }
         }

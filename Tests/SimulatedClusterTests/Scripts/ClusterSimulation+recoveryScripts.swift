@@ -102,7 +102,7 @@ extension ClusterSimulation {
         self.stopGracefully(roles.primary)
         self.runUntilViolation(milliseconds: 2_000)
         self.stopGracefully(roles.replicaNode)
-        // Release 0.4.0 stores no member records, and a repaired database discards them.
+        // Delete the member records, to simulate release 0.4.0, which stores none, or a repair, which discards them.
         let disk = roles.replicaNode.disk
         Task(executorPreference: roles.third.process?.executor) {
             try? await disk?.write([.delete(.setting(Stored.Setting.memberRecordsName))], isDurable: true)
@@ -205,7 +205,8 @@ extension ClusterSimulation {
         self.isolate(roles.third)
         self.end(roles.primary, notifiesPeers: false)
         self.wait("both replicas are promoted", stepMilliseconds: 0.05) {
-            // Neither node can finish its adoption before the partition heals.
+            // Hang each node's disk once it has promoted its replica, so that neither node can finish its adoption
+            // before the partition heals.
             for node in self.living
             where node.drive.fault == nil
                 && node.process?.failover.promotedReplicas.keys.contains(where: { $0.name == roles.primary.name })

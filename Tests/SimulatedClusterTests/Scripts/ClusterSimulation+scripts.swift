@@ -147,7 +147,7 @@ extension ClusterSimulation {
     private func die(_ primary: VirtualNode, afterJoinOf second: VirtualNode) {
         self.run(milliseconds: 3_000)
         let client = self.join(primary, subscribing: ["t/0"])
-        // The timers of the two nodes may be due in either order.
+        // Wait for a random time, so that the timers of the two nodes can be due in either order.
         self.time.run(until: self.time.now + self.random(0...200))
         self.start(second)
         self.wait("the first node has a backup", stepMilliseconds: 1) {
@@ -166,8 +166,8 @@ extension ClusterSimulation {
     private func loseBatch(_ roles: Roles) {
         self.join(roles.primary, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.primary, isPersistent: false)
-        // The periodic comparison would repair the replica. It covers one table each second, so a random wait varies
-        // the table that is compared next.
+        // The periodic comparison, which covers one table each second, could repair the replica and so hide a lost
+        // batch. Wait for a random time to vary the table that is compared next.
         self.time.run(until: self.time.now + self.random(0...6_000))
         self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.send(3, by: publisher)
@@ -304,7 +304,8 @@ extension ClusterSimulation {
         self.membership.suspectFalsely(roles.third, by: roles.primary)
         self.run(milliseconds: 1)
         self.network.healAll()
-        // The general rules excuse reordering for a client that migrates while a running node is declared dead.
+        // Check the order here, because the general rules excuse reordering for a client that migrates while a running
+        // node is declared dead.
         self.wait("the client has all messages", milliseconds: 3_000) {
             self.ledger.received(by: subscriber.index).count == 6
         }

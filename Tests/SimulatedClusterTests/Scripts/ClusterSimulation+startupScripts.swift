@@ -35,7 +35,8 @@ extension ClusterSimulation {
         self.publishAfterStartup(of: node, thenAdopt: promotion, roles)
     }
 
-    /// The node publishes before it finds the host, while the two are linking, and while it lacks only the table.
+    /// A new node accepts messages in three phases: before it finds the promoted replica's host, while it links to that
+    /// host, and while it lacks only the promoted replica's subscription table.
     func findPromotedReplicaAfterStartup(_ roles: Roles) {
         guard let promotion = self.leaveSessionInPromotedReplica(roles) else { return }
         let node = self.addNode()

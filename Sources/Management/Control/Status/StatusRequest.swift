@@ -4,7 +4,7 @@
 package struct StatusRequest: ControlRequest {
     package static let command = "status"
 
-    /// True for a readiness check, which shows that keepalived is running.
+    /// True if the request is a readiness check. The node takes such checks as evidence that keepalived is running.
     package var readiness: Bool?
 
     package init(readiness: Bool? = nil) {

@@ -9,8 +9,8 @@ package struct PartnerConnections: Sendable {
         var open: [UInt64: VirtualClient.Endpoint] = [:]
     }
 
-    /// How long a closed connection stays listed. A host that has lost the address closes its connections, but can no
-    /// longer notify the clients of these connections.
+    /// How long a closed connection stays listed. Its client may still consider it open, because a host that has lost
+    /// the address can no longer notify clients when it closes their connections.
     private static let lingerTime: TimeAmount = .seconds(30)
     private static let lingeringMax: Int = 100_000
 

@@ -18,8 +18,8 @@ package struct DataBackup: Sendable, Equatable {
     /// The total size of the backup's files.
     package var bytes: Int
 
-    /// The file in which a backup has its host's settings. It is never taken from a data directory, where it would be
-    /// out of date, or written by the service's user.
+    /// The file in a backup that holds the host's settings. A file of this name in a data directory is never copied,
+    /// because it could be out of date or could have been written by the service's user.
     package static let settingsName: String = "invitation"
 
     /// The prefix of the database's files: the database itself, its write-ahead log, and corrupt files that were set
@@ -27,8 +27,9 @@ package struct DataBackup: Sendable, Equatable {
     private static let database = SQLiteStorage.fileName
     /// The stored alerts and their temporary files, which concern only the original host.
     private static let alerts: String = "alerts.json"
-    /// Files that are omitted, because every node or file system creates its own. Replicas of other nodes would be out
-    /// of date. The change log is applied to the backup's database instead. Cached JWT keys may have been revoked.
+    /// Files that a backup omits. Every node or file system creates most of them itself. Replicas of other nodes would
+    /// be out of date, cached JWT keys may have been revoked, and the change log is applied to the backup's database
+    /// instead.
     private static let left: Set<String> = [
         "copies", "jwks.cache", "lock", "lost+found", "release-address", ChangeFile.name, DataReplacement.draftName,
         Self.settingsName,
@@ -87,7 +88,8 @@ package struct DataBackup: Sendable, Equatable {
                     writer: .own
                 )
             }
-            // On a file system that ignores case, a file with another spelling can have taken this name.
+            // On a case-insensitive file system, a copied file whose name differs only in case could pass for the
+            // settings file, so remove it.
             FileCopy.remove("\(location.draft)/\(Self.settingsName)")
             DurableFile.syncDirectoryIfPossible(location.draft)
             try location.finish()

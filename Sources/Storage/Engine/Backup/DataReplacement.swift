@@ -8,8 +8,8 @@ import Musl
 import Darwin
 #endif
 
-/// Empties a stopped node's data directory without deleting anything, and fills it from a backup. Root does
-/// this with the permissions that `PathAccess` chooses.
+/// Moves the contents of a stopped node's data directory aside, and fills the directory from a backup. If the process
+/// runs as root, it accesses the files with the permissions that `PathAccess` chooses.
 package struct DataReplacement {
     static let asidePrefix: String = "set-aside-"
     static let draftName: String = "restoring"

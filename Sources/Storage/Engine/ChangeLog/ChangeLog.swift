@@ -115,7 +115,7 @@ struct ChangeLog: Sendable {
     ///
     /// - Parameter keepsLogging: whether later writes may be appended. Otherwise the file is removed.
     mutating func commit(_ changes: [StorageChange], isDurable: Bool, keepsLogging: Bool, _ database: Database) throws {
-        // A closed storage no longer holds the directory's lock, so it must not create a file.
+        // Throw if the storage is closed. It then no longer holds the directory's lock, and must not create a file.
         _ = try database.connection
         let isWanted: Bool = keepsLogging && (self.isActive || self.policy.estimate(changes) != nil)
         let capacity: Int = isWanted ? self.prepareFile() : 0
@@ -125,13 +125,14 @@ struct ChangeLog: Sendable {
         let commits: UInt64 = self.commits + 1
         let generation: UInt64 = capacity == 0 ? 0 : LogGeneration.make(commit: commits)
         let batches: [[StorageChange]] = self.overlay.batches + [changes]
-        // A commit that fails may still take effect after a crash, which would invalidate records appended after it.
+        // Forbid appends until a commit succeeds. A commit that fails may still take effect after a crash, which would
+        // invalidate records appended after it.
         self.policy.seal()
         try database.setSyncsCommits(isSynced)
         try database.inTransaction {
             for batch in batches { try SQLiteStatements.apply(batch, to: database) }
             if isActive { try ChangeLogTable.setGeneration(generation, commits: commits, of: database) }
-            // A transaction that writes nothing syncs nothing.
+            // SQLite does not sync a transaction that writes nothing, so rewrite the version to force a write.
             if generation == 0, changes.isEmpty {
                 try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)")
             }

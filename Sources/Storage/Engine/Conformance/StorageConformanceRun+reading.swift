@@ -27,7 +27,7 @@ extension StorageConformanceRun {
             let wanted = values.filter { $0.key.table == table }
             guard try await self.expect(wanted, in: table, "`read` must return values exactly as they were written")
             else { continue }
-            // Replicas are verified in key order, except for these two tables.
+            // The verification of replicas relies on key order in all tables but these two, which may have any order.
             guard table != .settings, table != .retained else { continue }
             if try await self.all(table) != wanted {
                 self.note(

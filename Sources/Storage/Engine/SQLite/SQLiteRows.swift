@@ -69,7 +69,8 @@ enum SQLiteRows {
 
     /// Summarizes a session's deliveries after a message, which is much faster than reading them.
     ///
-    /// - Parameter verifies: false if the rows will be read before anything is sent or deleted because of them.
+    /// - Parameter verifies: whether to verify the row checksums. Pass false only if the rows will be read, and so
+    ///   verified, before anything is sent or deleted because of them.
     static func tail(
         of session: UInt64,
         after message: UInt64,

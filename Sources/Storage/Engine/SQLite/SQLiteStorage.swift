@@ -263,7 +263,8 @@ public final class SQLiteStorage: Storage {
         self.scrubbing.withLock { exchange(&$0, with: task) }?.cancel()
     }
 
-    /// Checks the medium, whose decay the kernel's cache would hide until the next boot. A corrupt database shows in `health`.
+    /// Checks the storage medium for decay, which the kernel's cache would hide until the next boot. A corrupt database
+    /// is reported through `health`.
     ///
     /// - Parameter onDecay: called for a corrupt log, whose changes have been written again from memory.
     func scrub(onDecay: @Sendable (Damage) -> Void) async throws {
@@ -273,7 +274,7 @@ public final class SQLiteStorage: Storage {
             guard let wal: DatabaseLog = self.access.log else { return [] }
             if changeLog.policy.offset > 0 { try self.commit([], isDurable: true, &changeLog, database, wal: wal) }
             if wal.hasChanges { try wal.checkpoint(database) }
-            // A reader, such as a backup, may still need the write-ahead log.
+            // Skip the write-ahead log if it still has changes, as it does while a backup or another reader needs it.
             let logs: [String] = [ChangeFile.name] + (wal.hasChanges ? [] : [Self.fileName + "-wal"])
             return try logs.map { self.directory + "/" + $0 }.filter {
                 try BlockReader.open($0)?.matchesCache() == false
@@ -288,7 +289,8 @@ public final class SQLiteStorage: Storage {
     /// After the next write, returns the space of deleted rows to the volume. The database must have been created by
     /// `openShrinkable`; otherwise this has no effect.
     package func startShrinking() async {
-        // The file cannot shrink while a scrub reads it. That matters only if a second copy would not fit.
+        // Stop the scrub, because the file cannot shrink while a scrub reads it. Wait for it to end only if the volume
+        // is short of space for a second copy of the database.
         let scrub: Task<Void, any Error>? = self.scrubbing.withLock { $0.take() }
         scrub?.cancel()
         let size: Int = FileCopy.size(of: self.directory + "/" + Self.fileName)
