@@ -11,7 +11,9 @@ import Testing
 /// Tests each kind of file with each encoding and line ending.
 @Suite("Files as people save them")
 struct SavedFileTests {
-    @Test("a password file is read however it was saved", arguments: FileForm.allCases)
+    @Test(
+        "a password file yields the same users in UTF-8 or UTF-16, with any byte order mark or line ending",
+        arguments: FileForm.allCases)
     func passwords(form: FileForm) async throws {
         try await TestFiles.run { files in
             let (anna, bert) = (TestFiles.hash("a"), TestFiles.hash("b"))
@@ -22,7 +24,9 @@ struct SavedFileTests {
         }
     }
 
-    @Test("an ACL file is read however it was saved", arguments: FileForm.allCases)
+    @Test(
+        "an ACL file yields the same rules in UTF-8 or UTF-16, with any byte order mark or line ending",
+        arguments: FileForm.allCases)
     func rules(form: FileForm) async throws {
         try await TestFiles.run { files in
             let text = "topic write first\nuser büro 2\ntopic write straße/#\n"
@@ -36,7 +40,9 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a JWT secret is read however it was saved", arguments: FileForm.allCases)
+    @Test(
+        "a JWT secret file yields the same key in UTF-8 or UTF-16, with any byte order mark or line ending",
+        arguments: FileForm.allCases)
     func secret(form: FileForm) async throws {
         try await TestFiles.run { files in
             let secret = "a secret of more than 32 bytes, with ä"
@@ -50,7 +56,9 @@ struct SavedFileTests {
         }
     }
 
-    @Test("JWT keys in PEM or a key set are read however they were saved", arguments: FileForm.allCases)
+    @Test(
+        "JWT keys are read from PEM or key set files in UTF-8 or UTF-16, with any byte order mark or line ending",
+        arguments: FileForm.allCases)
     func tokenKeys(form: FileForm) async throws {
         try await TestFiles.run { files in
             let (first, second, third) = (ES256PrivateKey(), ES256PrivateKey(), ES256PrivateKey())
@@ -67,7 +75,9 @@ struct SavedFileTests {
         }
     }
 
-    @Test("certificates, CA files and private keys are read however they were saved", arguments: FileForm.allCases)
+    @Test(
+        "certificate, CA and private key files are read in UTF-8 or UTF-16, with any byte order mark or line ending",
+        arguments: FileForm.allCases)
     func certificates(form: FileForm) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")

@@ -233,7 +233,7 @@ struct BrokerStorageTests {
 
     // MARK: Acknowledgements
 
-    @Test("a retained message is acknowledged when it is stored", arguments: [QoS.atLeastOnce, .exactlyOnce])
+    @Test("a retained message is acknowledged only after it is stored", arguments: [QoS.atLeastOnce, .exactlyOnce])
     func acknowledged(qos: QoS) async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -28,7 +28,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
     }
 
-    @Test("the time that a deferred write waits for an acknowledgement ignores subscribers too slow for deferral")
+    @Test("a subscriber that is too slow for deferred writes does not lengthen the wait for acknowledgements")
     func allowance() {
         var policy = DeferralPolicy()
         policy.note(roundTrip: .milliseconds(5))

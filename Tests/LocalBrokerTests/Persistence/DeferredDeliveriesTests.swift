@@ -63,7 +63,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.timerDue == due)
     }
 
-    @Test("the timer for deliveries with deferred storage writes is due within the maximum delay, even for thousands")
+    @Test("even with thousands of deferred deliveries, the timer that stores them is due within the maximum delay")
     func longest() {
         var deferred = DeferredDeliveries<String>()
         for message: UInt64 in 1...3000 { deferred.add(message, for: 1) }

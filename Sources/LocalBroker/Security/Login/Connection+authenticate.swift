@@ -60,7 +60,8 @@ extension Connection {
     ) {
         if self.listener.configuration.usesUserNameAsClientID {
             if self.connect.assignedClientID != nil { self.connect.assignedClientID = clientID }
-            // A bridge may report its state under its own identifier only.
+            // A bridge may report its state only under its own client ID. The ID has just been replaced by the user
+            // name, so drop a will that the new ID may not publish.
             if self.will?.withMessage(
                 expiry: 0,
                 { $0.isClosed(to: ClientID(text: clientID), isSparkplugAware: self.delivery.isSparkplugAware) }

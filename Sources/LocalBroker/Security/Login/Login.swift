@@ -103,7 +103,8 @@ final class Login {
             return self.refuse(.notAuthorized, "its credentials are no longer valid")
         }
         if self.listener.configuration.usesUserNameAsClientID {
-            // Without authentication, clients choose their identifiers freely anyway.
+            // If the broker checks no credentials, an unverified user name will do, because clients can then choose any
+            // client ID anyway.
             let isChecked: Bool = self.access.configuration.checksCredentials(with: self.passwords)
             guard let name: String = client.userName ?? (isChecked ? nil : self.request.userName), !name.isEmpty else {
                 return self.refuse(.notAuthorized, "a user name is required (setting: --user-name-as-client-id)")

@@ -93,7 +93,8 @@ extension Delivery {
 
     private func isBehind(_ context: PublishContext) -> Bool {
         let hasConnection: Bool = context.connection != 0 && context.connection != FanOut.Origin.application
-        // A will must follow its client's last messages, which may have come from any connection.
+        // A message without a known connection, such as a will, waits behind every fan-out. A will must follow its
+        // client's last messages, which may have come from any connection.
         guard hasConnection || context.scope == .clients else { return true }
         return self.isBehind(FanOut.Origin(shard: self.shard.index, connection: context.connection))
     }

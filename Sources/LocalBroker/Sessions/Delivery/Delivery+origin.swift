@@ -26,7 +26,8 @@ extension Delivery {
             packetID: packet.packetID,
             batch: session.state.storedNumber == 0 ? 0 : batch
         )
-        // A bridge's remote broker may have reused the identifier with another copy of the session.
+        // A bridge's remote broker may have used the same packet identifier for a different message, with another copy
+        // of the session. Including the fingerprint keeps the two messages apart.
         if session.isBridge { origin.publisher ^= session.state.fingerprints?[packet.packetID] ?? 0 }
         if packet.isRepeated {
             origin.earlier = session.state.failedPrimary?.retransmittedMessage(packet.packetID)
@@ -42,7 +43,7 @@ extension Delivery {
     /// whether the first transmission arrived here.
     func checkOrigin(_ message: MessageView) -> MessageView {
         guard var origin = MessageOrigin(message.origin) else { return message }
-        // A group's message may go to another member each time.
+        // A share group's message is not tracked, because its retransmission may go to a different member.
         guard message.groups.count == 0 else { return message }
         guard origin.earlier != nil else {
             self.shared.takenMessages.withLock { $0.note(origin) }

@@ -29,15 +29,16 @@ extension Delivery {
         _ context: inout PublishContext
     ) {
         if message.isRetransmitted, receiver.share == 0 {
-            // Deliveries at QoS 0 are in no history, so a redirected message could arrive twice.
+            // Skip a redirected message at QoS 0. The session's history does not record QoS 0 deliveries, so the
+            // message could otherwise arrive twice.
             if receiver.qos == .atMostOnce, message.isRedirected { return }
             if self.shouldSkip(message, session) {
                 session.heldRedirections?.add(message, receiver)
                 return
             }
         }
-        // All shards share the retained store, so a later connection's value can overtake a will that is between
-        // shards.
+        // Drop a will that was already superseded when the session last read retained messages. All shards share the
+        // retained store, so the session may have got a later connection's value while the will was between shards.
         if message.id.isWill, session.replaySerial != 0, self.shard.wills.drops(message.id, asOf: session.replaySerial)
         {
             return
@@ -171,7 +172,8 @@ extension Delivery {
             )
             return
         }
-        // Whether an arriving session already has a retransmitted message is known only once its state is here.
+        // An arriving session can check whether it already has a retransmitted message only once its state is here, so
+        // the queued message keeps its origin for that check.
         let keepsOrigin: Bool =
             message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isRetransmitted
         PublicationTime.with(keepsOrigin ? nil : self.shard.wallMilliseconds, asOriginOf: message) {

@@ -132,7 +132,8 @@ extension Delivery {
             }
             self.forwardShares(message, key: request.key, hops: 0, &context)
         }
-        // A migrating session has not ended, and may be on a node that this one cannot reach.
+        // Keep the messages for which no member was found. A migrating session has not ended, so it is still a member,
+        // although possibly on a node that this one cannot reach.
         if unassigned.readableBytes > 0 { _ = self.keepUnassigned?(unassigned) }
         self.shard.flushes.flushOverdue()
     }

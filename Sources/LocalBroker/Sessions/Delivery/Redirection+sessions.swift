@@ -20,9 +20,11 @@ extension Redirection {
         if self.failedPrimary == Self.everySession {
             return session.phase == .arriving || session.state.expirySeconds > 0
         }
-        // The history of an arriving session is not known yet, and without replication none is kept.
+        // Accept the message if the session's history cannot be consulted: an arriving session's is not known yet, and
+        // without replication none is kept.
         guard session.phase != .arriving, hasIdentity else { return true }
-        // A merge can give a ledger to a session that is not persistent, and so has recorded nothing so far.
+        // Require a persistent session, unless the message names its client. A merge can give a ledger to a session
+        // that is not persistent, but that session has recorded no earlier deliveries.
         guard self.client != 0 || session.state.expirySeconds > 0 else { return false }
         guard let ledger = session.state.ledger, ledger.mayHaveLived(at: self.failedPrimary) else { return false }
         // A session that has never left the restarted node gets the backlog directly.

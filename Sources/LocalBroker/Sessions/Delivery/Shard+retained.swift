@@ -145,7 +145,8 @@ extension Shard {
                 self.store(.put(.retained(value)))
             }
         } else if outcome == .superseded, message.qos != .atMostOnce, self.shared.storage != nil {
-            // The acknowledgement relies on the newer value, which may have QoS 0.
+            // The message is acknowledged because a newer value replaces it, so that value must be stored first. If it
+            // has QoS 0, its write may still be postponed.
             self.requireWrite()
         }
         return outcome

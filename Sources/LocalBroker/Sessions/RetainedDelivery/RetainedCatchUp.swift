@@ -185,8 +185,9 @@ final class RetainedCatchUp {
         self.update(name, winner: max(message.stamp, stored)) {
             $0.subscribers[client] = isWinner ? .winner : .olderValue
             if isCertain { $0.lastPayloads[client] = StableHash.hash(message.payload) }
-            // Without an older entry, the message may precede a deletion that the cluster has forgotten.
-            // A bridge's queue has its own timestamps and expiry.
+            // The store may adopt the message only if it has an older entry for the topic. Otherwise the message may
+            // precede a deletion that the cluster has forgotten. It never adopts a message from a bridge's queue, which
+            // has its own timestamps and expiry.
             guard isAheadOfStore, stored != 0, !client.isBridge, $0.unstored.isEmpty else { return }
             $0.unstored = self.recordToAdopt(message)
         }

@@ -172,8 +172,8 @@ final class Session {
     var displacement: (count: Int, bytes: Int) = (0, 0)
     /// When `ExpiredMessages` may search the queue again; `distantFuture` during a search.
     var nextExpirySearch: NIODeadline = .distantPast
-    /// The queue is known to have had expiring messages at the last search. After a restart, a search is only a
-    /// precaution.
+    /// Whether the last search had evidence of expiring messages in the queue. It is false for a search that is only a
+    /// precaution, as after a restart.
     var expectsExpired: Bool = false
     /// The session only represents the application as a publisher, and has no slot.
     var isApplication = false

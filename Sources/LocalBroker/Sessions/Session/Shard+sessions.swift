@@ -171,7 +171,8 @@ extension Shard {
         let finish: () -> Void = {
             self.settle(session, onTaken) {
                 guard connection.isOpen else {
-                    // The client has disconnected in the meantime, without learning of a new session.
+                    // The client has disconnected before CONNACK. It never learned of a new session, so such a session
+                    // is not kept.
                     if !isPresent { session.state.expirySeconds = 0 }
                     self.forgetWill(of: session)
                     return self.keepOffline(session, isKnown: isPresent)

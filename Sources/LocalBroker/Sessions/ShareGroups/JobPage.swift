@@ -44,7 +44,8 @@ struct JobPage {
     func move(toOfflineMembers: Bool, _ done: @escaping (_ count: Int, _ firstKept: UInt64?) -> Void) {
         let (session, shard): (Session, Shard) = (self.session, self.shard)
         let isStored: Bool = session.state.storedNumber != 0
-        // A full disk would store the deletion of a job and postpone its new delivery.
+        // A full disk would store a job's deletion but postpone its new delivery. If space is short, the session
+        // therefore keeps each job until the new delivery is stored.
         let hasSpace: Bool =
             shard.shared.storage?.space?.fits(bytes: 4 * self.jobs.reduce(0) { $0 + $1.record.count }) != false
         var finished: [SessionQueue.Entry] = []
@@ -59,7 +60,8 @@ struct JobPage {
         }
         let count: Int = finished.count + inTransit.count
         let firstKept: UInt64? = self.jobs.dropFirst(count).first?.entry.message
-        // On this node, the promise below makes one transaction of a job's deletion and its new delivery.
+        // Jobs that stay on this node can be removed now, because the wait below stores each deletion and its new
+        // delivery in one transaction.
         self.remove(finished)
         guard count > 0 else { return done(0, firstKept) }
         let isHeld: Bool = !inTransit.isEmpty

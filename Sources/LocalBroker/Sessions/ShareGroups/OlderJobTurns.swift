@@ -1,9 +1,9 @@
 /// Decides when a member that is kept busy by new jobs accepts older ones from offline members. A value without I/O or
 /// clock.
 ///
-/// A turn begins when the member has been sent every message that was waiting after it was last given a moved job, so a
-/// stuck member gets no turn. A turn admits as many older jobs as the member has been sent messages in the meantime,
-/// which gives the older jobs half of the member's time.
+/// When a member is given a moved job, the messages waiting in its queue are counted. Its next turn begins once it has
+/// been sent that many messages, so a stuck member gets no turn. A turn admits one older job for each message sent in
+/// the meantime, which gives the older jobs half of the member's time.
 struct OlderJobTurns {
     private static let countMax: Int = 512
 

@@ -39,12 +39,13 @@ extension Connection {
             self.releaseMessages(of: gate, isForced: true)
             gate.close(behind: session.state.queue.waitingCount)
         }
-        // As after a merge, queued wills that are superseded by now would arrive too late.
+        // This message overtakes the queue. Set `mergeEpoch`, as a merge does, so that queued wills that are superseded
+        // by now are dropped instead of arriving too late.
         session.state.mergeEpoch = self.shard.shared.makeEpoch()
         return false
     }
 
-    /// Sends the messages whose wills have left the queue.
+    /// Sends the held QoS 0 messages that were waiting behind wills that have now left the queue.
     ///
     /// - Parameter count: how many messages have left the queue since the last call.
     @inline(never)

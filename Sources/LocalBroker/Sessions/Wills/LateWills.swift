@@ -15,8 +15,8 @@ struct LateWills {
         let shared = self.shard.shared
         if let promoted = shared.configuration.promotion {
             guard let store = shared.wills.hostRetained.withLock({ $0 }) else { return false }
-            // The primary's clock may have been ahead, so only the host's own values are compared with the last
-            // contact.
+            // The failure is dated to the last contact with the primary only for values that were published on the
+            // host. For other values it is dated to the promotion, because the primary's clock may have been ahead.
             let promotedAt = shared.wills.startStamp
             return self.drops(will, in: store) { $0.isLocal ? promoted.lastContactStamp ?? promotedAt : promotedAt }
         }

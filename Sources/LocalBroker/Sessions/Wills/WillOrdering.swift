@@ -189,8 +189,9 @@ struct WillOrdering {
 
     /// Whether a will from a peer may be routed. If not, it is counted as superseded.
     func admit(_ will: MessageID, from peer: PeerSlot) -> Bool {
-        // If only the sender was unreachable, the client's node has not failed, and publishes the will when it is due.
-        // This node cannot know that for a connection that began before its own start.
+        // Drop a presumed will if its sender is the only peer that this node has lost. The client's node has then not
+        // failed, and publishes the will when it is due. This node cannot know that for a connection that began before
+        // its own start, so such a will gets the ordinary check.
         guard will.isPresumed, will.sequence >= self.registry.startStamp,
             let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
             self.registry.soleLostPeer.withLock({ $0 == name })
@@ -211,7 +212,8 @@ struct WillOrdering {
     private func stamp(for will: MessageView) -> UInt64 {
         let shared: BrokerShared = self.shard.shared
         var stamp: UInt64 = max(1, will.stamp)
-        // A promoted replica may lack the primary's last value, and a single node sees every reconnection.
+        // Two cases use the current time: a promoted replica, which may lack the primary's last value, and a single
+        // node, which sees every reconnection.
         let isSingle: Bool = !self.hadPeers && will.stamp >= self.registry.startStamp
         if isSingle || shared.configuration.promotion != nil { stamp = max(stamp, shared.makeStamp().rawValue) }
         let hostRetained: RetainedStore? = self.registry.hostRetained.withLock { $0 }

@@ -164,7 +164,10 @@ final class WillRegistry: Sendable {
         self.state.withLock { $0.hasDeliveredWill(of: connection) }
     }
 
-    /// Returns the identity with which a contested connection is the latest; nil if it has not outlived a later one.
+    /// Resolves a contested connection, giving it a higher epoch if it has outlived a later connection of its client.
+    ///
+    /// - Returns: the identity under which it is the client's latest connection; nil if it remains superseded, or if a
+    ///   subscriber has received its will.
     func renew(_ connection: AcceptedConnection, lastReadSeconds: Int, nowSeconds: Int) -> AcceptedConnection? {
         self.state.withLock { (state) -> AcceptedConnection? in
             guard !state.hasDeliveredWill(of: connection) else { return nil }
