@@ -141,7 +141,7 @@ struct RetryScheduleTests {
         #expect(driver.schedule.networkFailingSince == nil)
     }
 
-    @Test("a takeover of a bridge's remote session causes a long pause, except for the first in an intact cluster")
+    @Test("a bridge waits long after a session takeover, unless it is the first and the node has reachable peers")
     func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
         #expect(try Driver().end(self.takeover).isLong)
         #expect(try Driver().end(self.takeover, peers: self.partition).isLong)

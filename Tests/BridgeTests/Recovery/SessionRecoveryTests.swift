@@ -72,7 +72,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "a bridge releases stale packet identifiers after a partition, unless its connection long outlasted it",
+        "after a partition, a bridge releases stale packet identifiers unless it stayed connected long afterwards",
         arguments: [false, true]
     )
     func proof(outlasts: Bool) {

@@ -176,7 +176,7 @@ import Testing
     }
 
     @Test(
-        "a bridge that another node takes over sends a warning instead of its will, even if its window is full",
+        "a bridge moving to another node publishes a health warning instead of its will, even with a full window",
         arguments: [false, true]
     )
     func aHandoffReplacesTheHealthWillWithAWarning(isWindowFull: Bool) throws {
@@ -193,7 +193,7 @@ import Testing
         #expect(rig.toRemote() == [self.state(warning, isWindowFull ? 0 : 32_768), .disconnect(Disconnect())])
     }
 
-    @Test("a stopping bridge leaves its will in force if the warning exceeds the remote broker's size limit")
+    @Test("a bridge moving to another node keeps its will if its health warning exceeds the remote size limit")
     func aHandoffKeepsTheHealthWillIfTheWarningIsTooLarge() throws {
         let rig = try SpliceRig {
             $0.healthTopic = "state"

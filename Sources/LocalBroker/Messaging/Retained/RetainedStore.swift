@@ -6,8 +6,8 @@ import Synchronization
 /// One lock makes it thread-safe. Only retained publishes, subscribes and synchronisation take it, each for a bounded
 /// time: one to ten microseconds for a change, a quarter of a millisecond for a chunk of 256.
 ///
-/// The highest stamp wins a topic. Cleared topics leave a tombstone for a while, so that a node that missed the change
-/// cannot bring the value back. `digests` lets two nodes compare their stores with 2 KiB of data.
+/// Each topic keeps the value with the highest stamp. Cleared topics leave a tombstone for a while, so that a node that
+/// missed the change cannot bring the value back. `digests` lets two nodes compare their stores with 2 KiB of data.
 package final class RetainedStore: Sendable {
     /// A chunk examines at most this many topics for each entry that its limit allows.
     private static let stepsPerEntry = 2

@@ -46,9 +46,10 @@ package struct SubscriptionOptions: Hashable, Sendable {
         set { self.rawValue = self.rawValue & ~0b100_0000 | (newValue ? 0b100_0000 : 0) }
     }
 
-    /// Whether the session may lack a message that a publisher sent to an earlier process and now retransmits. A
+    /// Whether the session may lack a message that a publisher sent to an earlier broker process and now retransmits. A
     /// persistent session may have migrated here since, or may be new because its client's old session could not be
-    /// found. A client without a persistent session may have received the message over an earlier connection.
+    /// found. False for a non-persistent session, because its client may have received the message over an earlier
+    /// connection.
     var mayMissRepeated: Bool { self.isPersistent && !self.needsNoRepeated }
 }
 

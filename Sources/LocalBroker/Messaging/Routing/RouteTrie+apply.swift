@@ -121,7 +121,7 @@ extension RouteTrie {
             var route = self.routes(of: self.run(at: location).pointee)[position]
             route.subscriber = to
             self.put(route, at: location)
-            // Adding never moves a route within its run.
+            // `position` is still valid, because adding a route never moves the others within their run.
             self.remove(position: position, at: location)
         }
     }

@@ -171,7 +171,7 @@ package final class RoutingTable: @unchecked Sendable {
             let isApplying = writer.observe(onChange)
             return self.copy(isApplying ? 1 - active : active).ownRoutes()
         }
-        // A writer that found the lock taken has left its work unfinished.
+        // Resume any work that a writer skipped because this call held the lock.
         self.poll()
         return routes
     }

@@ -85,7 +85,7 @@ extension Connection {
     }
 
     private func pauseForLink() {
-        // The flush of a dirty connection calls `pump` anyway.
+        // A connection that will be flushed in this tick needs no timer, because the flush calls `pump`.
         guard !self.isDirty, let pause = self.pacer.beginPause() else { return }
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: pause) { [weak self] in
             self?.pacer.endPause()

@@ -191,7 +191,7 @@ extension Connection {
             connAck.properties.sessionExpiryInterval = self.connect.grantedSessionExpiry
         }
         guard self.appendIfAccepted({ self.encode(.connAck(connAck), into: &$0) }) else {
-            // No DISCONNECT may come before CONNACK.
+            // Close without sending a reason, because DISCONNECT must not precede CONNACK.
             self.shard.statistics.connectionsRefused += 1
             self.noteRefused(.packetTooLarge)
             self.log(.info, "disconnecting client: CONNACK exceeds the client's maximum packet size")

@@ -231,8 +231,8 @@ extension Connection {
                 self.delivery.publishRetransmission(message, from: self)
                 self.shard.storeReceipt(packet.packetID, of: session)
             }
-            // The original may not have been acknowledged, because storage had failed or the peers had not confirmed
-            // it.
+            // The duplicate's PUBREC must wait too, because the original may still be unacknowledged: storage may have
+            // failed, or the peers may not have confirmed it.
             var awaits = AckRequirements(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
             awaits.earlierMessages = true
             self.acknowledge(.pubRec, packet.packetID, after: awaits)
@@ -370,7 +370,8 @@ extension Connection {
                 self.acknowledge(.pubRel, ack.packetID, .packetIdentifierNotFound)
             }
         case .pubComp:
-            // A bridge's session reuses the packet identifiers of its copies on other nodes, so they are not recorded.
+            // The ledger omits a bridge's packet identifiers, because the copies of its session on other nodes use the
+            // same ones.
             if !session.isBridge { _ = session.state.ledger?.completed.insert(ack.packetID) }
             if session.state.queue.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)

@@ -145,8 +145,8 @@ extension Connection {
         if session.mayBeReplaying { self.pumpRetained() }
     }
 
-    /// Sends PUBREL for the packet identifiers that only another session of the client had in use. They remain in
-    /// `owedReleases` until PUBCOMP arrives.
+    /// Sends PUBREL for the packet identifiers that only a merged copy of the session had in use, so that the client
+    /// does not drop new messages with them as duplicates. They remain in `owedReleases` until PUBCOMP arrives.
     func sendOwedReleases() {
         guard let session = self.session, session.state.owedReleases.count > 0, !self.isParked else { return }
         for packetID in session.state.owedReleases.all {
@@ -247,7 +247,8 @@ extension Connection {
         if entry.share != 0, self.shard.checksCompletedJobs(at: entry.qos), message.id.isPresent, let session {
             job = MessageID(of: message, entry, shares: session.state.shares)
         }
-        // Only a delivery at QoS 2 must be finished once it has begun.
+        // Skip a job that a member has received or that another connection is delivering. A QoS 2 retransmission is
+        // sent anyway, because its exchange has begun and must be finished.
         if let job, !isDuplicate || entry.qos != .exactlyOnce, self.shard.shared.completedJobs.contains(job, for: self)
         {
             return false

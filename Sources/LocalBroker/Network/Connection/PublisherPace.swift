@@ -7,12 +7,13 @@ import NIOCore
 /// acknowledgements outstanding. A periodic publisher can look the same, so the report is renewed only while the
 /// publisher is faster than before.
 struct PublisherPace: Sendable {
-    /// The streak of waiting cycles that causes a report; one clear cycle counts as half of it. Messages that arrive
-    /// independently of their acknowledgements rarely produce such a streak.
+    /// The number of consecutive waiting cycles that causes a report. A cycle with strong evidence (see `endCycle`)
+    /// counts as half this number. Messages that arrive independently of their acknowledgements rarely produce such a
+    /// streak.
     private static var streakMin: UInt8 { 8 }
     private static var renewalInterval: TimeAmount { .nanoseconds(WaitingPublishers.leaseTime.nanoseconds / 2) }
     /// A report ends after this time, so that the publisher is measured again. Publishers that did not become faster
-    /// are retried at multiples of this interval, so that their trials coincide.
+    /// may be reported again from the next multiple of this interval, so that all of them are tested at the same time.
     private static var reviewInterval: TimeAmount { .seconds(8) }
 
     private enum Phase: Sendable {

@@ -85,7 +85,8 @@ struct SendPacer {
     }
 
     private mutating func updateRoundTrip(_ minimum: TimeAmount, isIdle: Bool) {
-        // During a long backlog, the kernel's minimum comes to include the delay that the window itself causes.
+        // The estimate may rise only while the link is idle, because during a long backlog the kernel's minimum
+        // includes the delay that the window itself causes.
         let limit = isIdle ? Self.roundTripSecondsMax : self.roundTripSeconds
         self.roundTripSeconds = min(Self.seconds(minimum), limit)
     }
@@ -95,7 +96,8 @@ struct SendPacer {
         // window.
         let bytes = Float(progress) + Float(isIdle && self.hasPaused ? min(progress, Self.windowMin) : 0)
         self.bytesPerSecond = (self.bytesPerSecond + bytes) / (1 + Self.seconds(elapsed))
-        // While the speed is rising, the window is the bottleneck, and a late poll leaves the link unused.
+        // Poll sooner if the link is idle or the speed is rising. The window is then the bottleneck, and a late poll
+        // would leave the link unused.
         guard isIdle || self.bytesPerSecond > self.peakBytesPerSecond * 17 / 16 else { return }
         self.peakBytesPerSecond = self.bytesPerSecond
         self.pauseMicroseconds = max(Self.pauseMicrosecondsMin, isIdle ? 0 : self.pauseMicroseconds / 4)

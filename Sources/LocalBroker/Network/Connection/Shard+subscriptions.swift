@@ -114,7 +114,8 @@ extension Shard {
         return !chunk.entries.isEmpty || chunk.next != nil
     }
 
-    /// Whether a filter matches more than this node's `$SYS` statistics, whose pending delivery need not be stored.
+    /// Whether the filter's retained messages must be sent even after a restart. False if the filter matches only this
+    /// node's `$SYS` statistics.
     private static func isOwed(to filter: [UInt8]) -> Bool {
         !SystemTopics.isPrefix(of: filter) || ConnectionState.isFound(by: filter)
     }

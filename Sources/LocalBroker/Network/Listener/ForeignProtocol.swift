@@ -25,7 +25,8 @@ enum ForeignProtocol: Equatable {
     init?(beginning buffer: ByteBuffer) {
         guard let first = buffer.getInteger(at: buffer.readerIndex, as: UInt8.self) else { return nil }
         if first >> 4 == 1 {
-            // The record of a TLS handshake. It cannot be CONNECT, which is longer than three bytes.
+            // A TLS handshake begins with 0x16 0x03. As MQTT, that would be a CONNECT with a remaining length of 3,
+            // which is too short to be valid.
             guard first == 0x16, buffer.getInteger(at: buffer.readerIndex + 1, as: UInt8.self) == 3 else { return nil }
             self = .tls
             return

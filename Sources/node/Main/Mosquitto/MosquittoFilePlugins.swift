@@ -12,7 +12,8 @@ enum MosquittoFilePlugins {
         "plugin": .security, "auth_plugin": .security, "global_plugin": .broker, "plugin_use": .listener,
     ]
 
-    /// Other plugins, and those without a file, keep their lines, which disable the listeners that use them.
+    /// Rewrites the lines of each file plugin that names a file. The lines of all other plugins are kept, and later
+    /// cause the listeners that use them to be disabled.
     static func rewrite(_ lines: [MosquittoLine]) -> [MosquittoLine] {
         var result: [MosquittoLine] = lines
         var consumed: Set<Int> = []

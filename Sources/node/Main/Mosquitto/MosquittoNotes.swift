@@ -41,7 +41,8 @@ enum MosquittoNotes {
         return result
     }
 
-    /// Escapes a text and, if it is long, omits its middle: the place comes first and the reason last.
+    /// Escapes a note and, if it is long, omits its middle. That keeps the location at its start and the reason at its
+    /// end.
     static func shortened(_ text: String) -> String {
         let escaped: String = text.escaped
         guard escaped.utf8.count > Self.noteBytesMax else { return escaped }

@@ -17,7 +17,8 @@ extension Settings {
         options.limits.givenKeys = Array(entries.keys)
 
         var configuration = running
-        // The access and storage options are left out, because the node has added to what they set at startup.
+        // The access and storage options are not applied again, because that would overwrite what the node added to
+        // those parts of the configuration at startup.
         options.mqtt.apply(to: &configuration)
         options.limits.apply(to: &configuration)
         for edited in self.options.brokerListeners(anyAddress: ClusterNodeConfiguration.anyAddress) {

@@ -228,7 +228,7 @@ struct LimitOptions: OptionsWithTraits {
         configuration.maximumPacketSize = self.maxPacketSize
         configuration.maximumInflight = self.maxInflight
         let standard: BrokerConfiguration = .standard
-        // Assigning a queue limit marks it as explicit, so the marks are set afterwards.
+        // Assigning a queue limit also sets `hasQueueCountLimit` or `hasQueueByteLimit`, so those are assigned last.
         configuration.maximumQueuedMessages = self.maxQueuedMessages
         configuration.maximumQueuedBytes = self.maxQueuedBytes
         configuration.hasQueueCountLimit =

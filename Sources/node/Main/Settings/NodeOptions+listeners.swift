@@ -43,8 +43,9 @@ extension NodeOptions {
         }
     }
 
-    /// A warning for each WebSocket origin with a wildcard. Released configurations may have one, so refusing it would
-    /// stop their nodes, and honoring it would open their listeners to pages that are refused today.
+    /// A warning for each WebSocket origin with a wildcard, which matches no page. Existing configurations may have
+    /// such an origin. An error would keep their nodes from starting, and wildcard matching would admit pages that are
+    /// refused now.
     var originWarnings: [String] {
         let origins = Set(self.wsListener.wsOrigin + self.listed.flatMap(\.wsOrigin))
         return origins.filter { $0.contains("*") }.sorted().map {

@@ -11,7 +11,8 @@ enum DataOrigin {
     /// The data is from another site or a trial.
     case elsewhere
 
-    /// A shared key, the site's CA or the member records show that data belongs to the site.
+    /// Determines the origin. Data belongs to the inviting site if a shared key, the site's CA or the member records
+    /// connect it to that site.
     ///
     /// - Parameters:
     ///   - invited: the inviting member's settings.

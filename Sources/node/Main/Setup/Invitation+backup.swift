@@ -10,9 +10,11 @@ import Darwin
 #endif
 
 extension Invitation {
-    /// The settings of a backup. Releases before 0.7.0 also copied any file of that name from the data directory. Such
-    /// a file is recognized because it is a link, or describes another directory. A copy of a data directory, which
-    /// unlike a backup has an ID, has no settings of its own either.
+    /// Reads the settings that were saved with a backup, from the file `DataBackup.settingsName`.
+    ///
+    /// Releases before 0.7.0 also copied any file of that name from the data directory, so the file is ignored if it is
+    /// a link or describes another directory. It is also ignored in a plain copy of a data directory, which unlike a
+    /// backup has an ID.
     ///
     /// - Returns: nil if the backup has no settings of its own.
     static func stored(inBackup backup: String, _ summary: DataSummary) throws(SetupError) -> Invitation? {

@@ -100,7 +100,8 @@ struct JoinCommand: ParsableCommand {
         try services.setDataAside(data, subject, stopsNode: !self.setup.noStart)
     }
 
-    /// Standard input can be a socket, which has no path to open. After an error, the invitation's checksum fails.
+    /// Reads standard input by its descriptor, because it can be a socket, which has no path to open. A read error
+    /// needs no handling, because a truncated invitation fails its checksum.
     private static func readInput() -> [UInt8] {
         var (bytes, chunk): ([UInt8], [UInt8]) = ([], [UInt8](repeating: 0, count: 1 << 16))
         while bytes.count < FileContents.bytesMax, case let count = read(STDIN_FILENO, &chunk, 1 << 16), count > 0 {

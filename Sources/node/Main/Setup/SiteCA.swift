@@ -120,7 +120,7 @@ struct SiteCA {
     init(newIn layout: SiteLayout, kind: SiteKey.Kind) throws {
         self.key = try SiteKey.read(at: layout.path(Self.keyName), orGenerate: kind)
         let identifier = SubjectKeyIdentifier(hash: self.key.publicKey)
-        // A client that trusts several sites finds each CA by its name.
+        // The suffix makes the name unique, because a client that trusts several sites finds each CA by its name.
         let suffix: String = identifier.keyIdentifier.prefix(4).map { String($0, radix: 16) }.joined()
         let name = try DistinguishedName { CommonName("Dunlin site CA \(suffix)") }
         self.certificate = try Certificate(

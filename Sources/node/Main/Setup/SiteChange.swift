@@ -65,7 +65,7 @@ struct SiteChange {
         }
         let isNamed = !self.hosts.isEmpty || self.given["virtual-address"] != nil
         self.given["virtual-address"] = [address]
-        // The operator's own keepalived.conf stays, unless the flags concern it.
+        // Keep the operator's own keepalived.conf, unless `--hosts` or `--virtual-address` is given.
         guard installed != nil || isNamed else { return }
         var file = installed ?? KeepalivedFile()
         file.virtualAddress = address

@@ -40,7 +40,7 @@ struct VRRPProbe {
             var count = 0
             while self.receive(until: start + min(self.interval * 2, .seconds(1))) != nil {
                 count += 1
-                // At most three regular advertisements fit into that time.
+                // At most three regular advertisements fit into this wait, so the others must be responses.
                 if count >= Self.burst - 2 { return .passes }
             }
         }

@@ -45,7 +45,8 @@ struct VRRPSource {
         self.lines[index] = "    #\(Self.keyword) ADDRESS"
     }
 
-    /// Names the first candidate that the interface has, if keepalived might use another address.
+    /// Sets the source address to the first candidate that the interface has. A missing or commented-out line is
+    /// enabled only if the interface has several addresses.
     mutating func choose(from candidates: [String], among available: [String]) {
         let own = candidates.first(where: available.contains)
         if let index, !Self.isComment(self.lines[index]) {

@@ -40,8 +40,8 @@ struct StopRequests: Sendable {
         }
     }
 
-    /// Handles a stop request from a command. The service manager will also send a signal, which must not end the
-    /// drain.
+    /// Handles a stop request from a command. It does not count as a signal, because the service manager will also send
+    /// one, and a second signal would end the drain.
     mutating func onCommand() -> Action? {
         guard !self.isStopping else { return nil }
         self.isStopping = true
