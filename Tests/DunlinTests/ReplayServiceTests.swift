@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Failover replay between nodes")
 struct ReplayServiceTests {
-    @Test("a node keeps the subscribers that a peer reports while the node is starting")
+    @Test("failover replay subscribers that a peer reports during a node's startup are still known afterwards")
     func earlyUpdate() async throws {
         var configuration = ClusterNodeConfiguration.test("a")
         configuration.failoverReplayFilters = ["plant/#"]

@@ -2,7 +2,7 @@ package import DunlinClusterTypes
 import DunlinStorage
 import NIOCore
 
-/// The stored settings by which a cluster recognizes a data directory, and the node recognizes the other members.
+/// The stored settings that identify this data directory to the cluster, and the other members to this node.
 struct StoredMembership: Sendable {
     private static let announcedEpochName: String = "announced-epoch"
 
@@ -11,7 +11,8 @@ struct StoredMembership: Sendable {
     private(set) var isolation: IsolationStart?
     private var id: String?
     private var origin: String?
-    /// The stored boot epoch of an earlier process whose date was behind, and the higher epoch that gossip gave it.
+    /// Set if an earlier process started with its clock behind: the boot epoch that it stored, and the higher epoch
+    /// that gossip gave it instead.
     private(set) var renumbering: (stored: UInt64, announced: UInt64)?
 
     /// The directory is a backup that no process has used yet.

@@ -4,19 +4,19 @@ import Synchronization
 /// Whether a publisher on this node or on a peer is limited by the time that its acknowledgements take. While one is,
 /// the node does not postpone writes for which acknowledgements wait. Safe on any thread.
 final class WaitingPublishers: Sendable {
-    /// How long one report applies.
+    /// How long a publisher counts as waiting after a call of `report`.
     static let leaseTime: TimeAmount = .milliseconds(200)
 
     /// When the latest report stops applying, in nanoseconds of the event loops' clock.
     private let leaseEnd = Atomic<UInt64>(0)
     /// Like `leaseEnd`, but only for this node's own clients. Only these are reported to peers.
     private let localLeaseEnd = Atomic<UInt64>(0)
-    /// Counts the requests for a single early write at the peers, which need no lease.
+    /// Counts the requests for peers to skip their write delay once. Unlike a report, a request has no duration.
     private let writeRequests: Atomic<UInt64> = Atomic(0)
 
     func requestWrite() { self.writeRequests.wrappingAdd(1, ordering: .relaxed) }
 
-    /// Whether a write was requested after the request `seen`, which is then advanced.
+    /// Whether `requestWrite` has been called since the request count was `seen`. Updates `seen` to the current count.
     func takeWriteRequest(after seen: inout UInt64) -> Bool {
         let last = self.writeRequests.load(ordering: .relaxed)
         return exchange(&seen, with: last) != last
@@ -30,7 +30,8 @@ final class WaitingPublishers: Sendable {
         if isLocal { self.localLeaseEnd.max(end, ordering: .relaxed) }
     }
 
-    /// Whether a local report applies that is newer than `announced`, which is then advanced.
+    /// Whether a local publisher's report still applies and ends later than `announced`. Advances `announced` to the
+    /// end of the latest local report.
     func takeLocalReport(after announced: inout NIODeadline, now: NIODeadline) -> Bool {
         let end: NIODeadline = .uptimeNanoseconds(self.localLeaseEnd.load(ordering: .relaxed))
         guard end > announced else { return false }

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or
-/// clock.
+/// Decides how long to delay changes so that they are written together, which reduces flash wear. The type does no I/O
+/// and reads no clock.
 struct WriteDelay: Sendable {
     /// The longest delay allowed. A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may
     /// use up 2 s of that.
@@ -21,7 +21,7 @@ struct WriteDelay: Sendable {
         self.delay = .milliseconds(Int64(min(milliseconds, Self.millisecondsMax)))
     }
 
-    /// Whether all changes so far, with these new ones, may wait until `due`.
+    /// Counts new changes, and returns whether they and the earlier ones may still wait until `due`.
     mutating func admits(_ entries: some Sequence<JournalEntry>, now: NIODeadline) -> Bool {
         guard self.delay > .zero else { return false }
         for entry in entries {

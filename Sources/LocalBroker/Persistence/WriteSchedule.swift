@@ -29,8 +29,8 @@ struct WriteSchedule: Sendable {
 
     func isDue(now: NIODeadline) -> Bool { self.due.map { $0 <= now } ?? false }
 
-    /// When the writer should check again. This includes the end of a window that is still empty, so that submissions
-    /// during the window need not wake the writer.
+    /// When the writer should check again: at `due`, or at the end of the commit window if that is earlier. An empty
+    /// window counts too, so that submissions during it need not wake the writer.
     func nextCheck(now: NIODeadline) -> NIODeadline? {
         guard let end = self.window?.end, end > now else { return self.due }
         return min(end, self.due ?? end)

@@ -30,8 +30,8 @@ final class WriterAlarm: Sendable {
 
     /// Only the writer's task may call this and `cancel`.
     func set(_ deadline: NIODeadline, on loop: any EventLoop) {
-        // A timer for `.distantPast` would suppress all immediate wake-ups until it has fired, and its loop may be a
-        // busy shard's.
+        // Wake the writer directly. A timer for `.distantPast` would suppress all immediate wake-ups until it fired,
+        // which could take long on a busy shard's loop.
         guard deadline > .distantPast else { return self.wake() }
         guard !self.fires(by: deadline) else { return }
         self.cancel()

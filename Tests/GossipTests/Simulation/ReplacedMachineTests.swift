@@ -6,7 +6,7 @@ import Testing
 @Suite("Replaced machines and duplicate names")
 struct ReplacedMachineTests {
     @Test(
-        "a seed that restarts without its data is found by the cluster before it would serve clients",
+        "the cluster finds a seed that restarts without its data within the seed discovery time",
         arguments: [0, 2, 300] as [Int64],
         [false, true]
     )

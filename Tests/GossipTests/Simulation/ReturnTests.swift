@@ -41,7 +41,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "a first node that restarts without seeds is found by the others before it serves clients",
+        "when a cluster's first node restarts without seeds, the others find it before it serves clients",
         arguments: [2, 3, 5, 20],
         Exit.allCases
     )
@@ -57,7 +57,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "a first node that restarts without seeds is found even if its boot epoch has not increased",
+        "when a cluster's first node restarts without seeds, it is found even if its boot epoch has not increased",
         arguments: [0, 1, 2]
     )
     func clockSetBack(epoch: UInt64) {

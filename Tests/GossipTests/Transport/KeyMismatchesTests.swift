@@ -11,7 +11,7 @@ struct KeyMismatchesTests {
         try #require(NodeAddress(literal: host, port: 7_946))
     }
 
-    @Test("a node considers its cluster key rejected once two nodes disagree with it, but not one dual-stack node")
+    @Test("a cluster key counts as rejected after mismatches with two nodes, but not with one dual-stack node")
     func majority() throws {
         var mismatches = KeyMismatches(now: self.start)
         mismatches.onMismatchedResponse(from: try self.address("10.0.0.1"), now: self.start)
@@ -22,7 +22,7 @@ struct KeyMismatchesTests {
         #expect(!mismatches.isRejected(hasJoined: true, now: self.start + TimeAmount.minutes(2)))
     }
 
-    @Test("a new node blames its own key for a mismatch with a late seed, unless that seed also tries to join it")
+    @Test("a new node considers its key rejected by a seed that started late, unless the seed also tries to join it")
     func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)

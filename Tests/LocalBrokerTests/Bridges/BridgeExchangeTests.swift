@@ -20,7 +20,7 @@ struct BridgeExchangeTests {
         UnfinishedExchanges(of: state, window: window, nowMilliseconds: 10_000)
     }
 
-    @Test("of a bridge's QoS 2 messages that await PUBREC, at most one send window counts as possibly sent")
+    @Test("the number of a bridge's QoS 2 messages that count as possibly sent is limited by its send window")
     func window() {
         var state = SessionState()
         self.append(2, to: &state)

@@ -27,7 +27,8 @@ extension Broker {
         rank: Int = 0,
         lastContact: NIODeadline? = nil
     ) async throws -> Broker {
-        // NIO traps if it cannot create an event loop, and the new broker also needs a listener and links.
+        // Check for free file descriptors first, because NIO traps if it cannot create an event loop. The new broker
+        // also needs descriptors for a listener and links.
         guard FileDescriptors.areAvailable(32) else { throw StorageError.failed(reason: "too many open files") }
         let clock = StoredClock(.now, monotonicMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
@@ -121,8 +122,8 @@ extension Broker {
 
 /// The settings that are specific to a promoted replica.
 struct PromotionSettings: Sendable {
-    /// The uncertainty of the failed primary's clock, in milliseconds. A client may already have connected to another
-    /// node, and its session in the promoted replica must not count as newer than its session on that node.
+    /// The uncertainty of the failed primary's clock, in milliseconds. Stored sessions are backdated by this much, so
+    /// that they do not count as newer than a session that the client has since created on another node.
     static let clockError: Int64 = 5_000
 
     /// How many of the primary's replicas come before this one.

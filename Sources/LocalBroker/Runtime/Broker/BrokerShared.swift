@@ -65,7 +65,8 @@ final class BrokerShared: Sendable {
     let clientChanges = Mutex<ClientChangeHandler?>(nil)
     /// Nil unless the node is one of a gateway pair.
     let virtualAddress: Mutex<VirtualAddressState?> = Mutex(nil)
-    /// Whether sessions are claimed even while there are no peers, because this node may hold them in a replica.
+    /// Whether a connecting client's session is claimed even while there are no peers. The session may be in a replica
+    /// that this node holds.
     let alwaysClaims = Atomic(false)
     /// Finds sessions at other nodes, once there are peers.
     let sessionClaims = Mutex<(any SessionClaims)?>(nil)

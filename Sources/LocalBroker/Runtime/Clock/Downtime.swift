@@ -24,7 +24,7 @@ struct Downtime: Sendable {
     /// How long after startup a change of the date counts as a correction of the downtime.
     private static let correctionPeriod: UInt64 = Self.day
 
-    /// The date that was stored last; nil if there is nothing to decide.
+    /// The last date that was stored before this boot; nil if it is unusable or the downtime can no longer change.
     private var lastDate: UInt64?
     /// The downtime that the current date implies, and the time since which that estimate has been unchanged.
     private var claim: (milliseconds: UInt64, since: UInt64, isCorrection: Bool) = (0, 0, false)

@@ -59,8 +59,8 @@ final class FlushQueue {
         for connection in connections { connection.flush() }
     }
 
-    /// Flushes this tick's connections, up to `flushesMax`, and leaves the others for later turns. A write takes ten
-    /// microseconds, a message may have a hundred thousand receivers, and other sockets must be read in between.
+    /// Flushes up to `flushesMax` of this tick's connections, and leaves the others for later turns. The limit lets the
+    /// loop read its sockets in between: a write takes ten microseconds, and a message may have 100,000 receivers.
     func flushDirty() {
         guard !self.dirty.isEmpty else { return }
         // Connections that are added meanwhile wait for the next tick.

@@ -20,7 +20,8 @@ struct TimerWheel<Item> {
 
     /// Sets a timer.
     ///
-    /// - Returns: when to call `take`, always after `now`, and whether no other item has that time yet.
+    /// - Returns: the time at which to call `take`, which is always after `now`, and whether this item is the first for
+    ///   that time, in which case the caller must schedule the call.
     mutating func schedule(_ item: Item, at due: NIODeadline, now: NIODeadline) -> (time: NIODeadline, isFirst: Bool) {
         let current = now.uptimeNanoseconds / Self.slotNanoseconds
         var slot = (due.uptimeNanoseconds + Self.slotNanoseconds - 1) / Self.slotNanoseconds

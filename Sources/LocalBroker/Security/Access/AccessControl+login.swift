@@ -98,7 +98,8 @@ extension AccessControl {
         return await self.passwordResult(request, password, passwords)
     }
 
-    /// The authentication service, unless a local source decides on these credentials.
+    /// The authentication service to ask about this login. Nil if there is none, or if the credentials are checked
+    /// locally: as a token, or against the directory or a password file.
     func service(for request: AuthenticationRequest, _ passwords: AccessFile) -> (any AuthenticationService)? {
         guard let service: any AuthenticationService = self.configuration.service,
             self.tokens == nil || !JWTKeySet.looksLikeToken(request.password ?? []),

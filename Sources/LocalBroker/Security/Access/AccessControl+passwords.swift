@@ -93,7 +93,7 @@ extension AccessControl {
     /// A user's verifier, or a decoy that no password matches.
     func scramVerifier(for user: String, passwords: AccessFile) -> SCRAMVerifier {
         let hashes: [PasswordHash]? = self.requiredHashes(of: user, in: passwords)
-        // One exchange cannot prove a password for several salts.
+        // A user with several hashes gets a decoy, because one SCRAM exchange can prove a password for only one salt.
         if let hashes, hashes.count == 1, let verifier: SCRAMVerifier = hashes[0].scram { return verifier }
         if !self.configuration.usesDirectory, let path: String = self.passwordPath(passwords),
             let decoy: SCRAMVerifier = self.state.withLock({ $0.passwords[path]?.scramVerifier(for: user) })

@@ -28,7 +28,8 @@ struct DeletionTracker: Sendable {
             if record.isDeleted { deleted.insert(name) }
             guard stamp > self.stamps[name] ?? 0 else { continue }
             self.stamps[name] = stamp
-            // The first records that a node loads or receives contain deletions that are older than its sessions.
+            // The first records that a node loads or receives may show deletions that are older than its sessions. If
+            // such a user has been added again, the sessions must not end.
             guard self.hasSeenUsers else { continue }
             deleted.insert(name)
             self.learnedAt[name] = now

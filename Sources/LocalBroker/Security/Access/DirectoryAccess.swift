@@ -37,7 +37,7 @@ final class DirectoryAccess: Sendable {
         self.key = key
     }
 
-    /// Whether the node's data or its cluster has users, although the node was not told to apply them.
+    /// Whether the node's data or its cluster has users, although the node is not configured to use them.
     var ignoresUsers: Bool {
         guard !self.hasUsers else { return false }
         let areAnnounced: Bool = self.areUsersAnnounced.load(ordering: .acquiring)
@@ -120,7 +120,7 @@ final class DirectoryAccess: Sendable {
                 account.lockReason ?? "the user is restricted to another client ID"
             )
         }
-        // Serving the client without its permissions would drop its messages.
+        // Refuse the client while one of its roles is missing, because its messages would be denied and dropped.
         guard self.lacksRole(of: account) else { return nil }
         return Revocation(.serverBusy, "one of the user's roles has not reached this node yet")
     }

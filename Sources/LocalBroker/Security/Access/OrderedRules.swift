@@ -59,8 +59,9 @@ extension OrderedRule {
         self.appliesToSubscribe && self.qos.contains(qos) && self.covers(filter)
     }
 
-    /// Whether this rule denies reading some topics of `other`. A rule that denies only some QoS levels, or only one
-    /// literal filter with wildcards, does not: the client can subscribe to the topics in other ways.
+    /// Whether this rule denies reading some topics of `other`. The result is false if the rule denies only some QoS
+    /// levels, or only one literal filter with wildcards, because the client can then subscribe to the topics in other
+    /// ways.
     fileprivate func hides(partOf other: UnsafeRawBufferPointer) -> Bool {
         guard !self.allows, self.appliesToSubscribe, self.qos.count == 3, self.overlaps(other) else { return false }
         return !self.isLiteral || !self.filter.contains { $0 == UInt8(ascii: "+") || $0 == UInt8(ascii: "#") }

@@ -90,7 +90,8 @@ final class RemoteKeys: Sendable {
     /// - Returns: nil if the token cannot be checked at the moment.
     func keys(for token: [UInt8]) async -> JWTKeySet? {
         let kid: String? = JWTKeySet.kid(of: token)
-        // A fetch in progress may have begun before the key was published, so joining it allows one more attempt.
+        // A fetch that is already running may have begun before the key was published. If the key is still unknown
+        // after that fetch, try once more.
         for _ in 0..<2 {
             let (action, fetch): (KeyFetchSchedule.LoginAction, Task<Bool, Never>?) = self.state.withLock { state in
                 if state.keys?.covers(kid: kid) == true { return (.useCurrentKeys, nil) }

@@ -56,7 +56,7 @@ struct TopicAuthorization: Sendable {
                     group.cancelAll()
                     return nil
                 }
-                // A packet can repeat a filter with another QoS.
+                // A packet can repeat a filter with another QoS. The filter is allowed only if every occurrence is.
                 decided[check] = decision == .allowed && decided[check] != false
             }
         }

@@ -31,7 +31,8 @@ final class VerifiedPasswords: Sendable {
         let digest: UInt128 = Self.digest(password, hashes.isEmpty ? [.nobody] : hashes)
         guard !hashes.isEmpty else { return false }
         return self.state.withLock { (state: inout State) -> Bool in
-            // The peer loses the digest if it restarts, so this node announces the digest from now on.
+            // Keep a peer's digest as a local one, so that this node announces it too. The peer would otherwise lose it
+            // in a restart.
             if state.fromPeers.remove(digest) != nil { self.insertLocal(digest, into: &state) }
             return state.local.contains(digest)
         }

@@ -109,7 +109,7 @@ final class ClientAccess {
     /// Whether any rules, authorizer or hooks may restrict the client.
     var isRestricted: Bool { self.hasRules || self.mayHaveHooks || self.hooks != nil }
 
-    /// The client has authenticated again, or the files were read again.
+    /// Replaces the credentials and rules after a re-authentication or a reload, and discards the cached decisions.
     func update(identity: AuthenticatedIdentity, grant: TopicGrant?, expiry: NIODeadline, rules: TopicRules?) {
         self.identity = identity
         self.grant = grant
@@ -126,7 +126,7 @@ final class ClientAccess {
     enum Decision {
         case allowed
         case denied
-        /// The authorizer must be asked, or for a will perhaps the publish hook.
+        /// Not decided yet, because the authorizer must be asked. A will may also need the publish hook's decision.
         case unknown
     }
 

@@ -28,7 +28,7 @@ struct ClientAuthorization {
         session.readable = .filtered(access.suspension.filter(access.rules, of: session, needsApproval: false))
     }
 
-    /// The client has new subscriptions. Returns whether `updateFilters` must follow.
+    /// Records the client's new subscriptions, and returns whether the caller must call `updateFilters`.
     ///
     /// - Parameter byApplication: the application or its hook has chosen the filters, which the rules may not allow.
     func onSubscribed(_ operations: [RouteOperation], of session: Session?, byApplication: Bool) -> Bool {

@@ -172,8 +172,8 @@ extension Connection {
         _ = self.shard.shared.access.checks.decide(
             for: self.remote.origin,
             on: self.shard.eventLoop,
-            // Requests to the service are queued rather than limited, so that clients that publish simultaneously stay
-            // connected.
+            // The limit applies only if there is an authorizer. Requests to the service are queued instead, because
+            // refusing them would disconnect clients when many publish at once.
             isLimited: access.authorizer != nil,
             busy: false,
             late: { false },

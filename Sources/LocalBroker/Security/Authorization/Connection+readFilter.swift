@@ -54,7 +54,8 @@ extension Shard {
         self.suspendShares(Set(denied), of: session)
     }
 
-    /// Empty if the client may read everything that it subscribes to; nil if its rules are not known.
+    /// The rule sets that may apply to an offline session. Empty if the client may read everything that it subscribes
+    /// to; nil if its rules are not known.
     private func rulesWhileOffline(_ session: Session) -> [TopicRules]? {
         let access = self.shared.access
         // Permissions that come with credentials are known only when the client reconnects.

@@ -36,7 +36,7 @@ struct Suspension {
         return exchange(&self.hasWill, with: isDenied) != isDenied
     }
 
-    /// Determines `filters`. Returns the subscriptions that have been suspended or resumed.
+    /// Recomputes `filters`, the suspended subscriptions. Returns those that this call has suspended or resumed.
     mutating func update(_ rules: TopicRules?, of session: Session) -> [FilterKey] {
         let earlier: Set<FilterKey> = exchange(&self.filters, with: [])
         var changed: [FilterKey] = []

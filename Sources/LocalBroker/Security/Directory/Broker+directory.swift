@@ -4,7 +4,7 @@ extension Broker {
     /// The users, roles and bans that this broker enforces.
     package var directory: SharedDirectory { self.shared.access.directory.contents }
 
-    /// Whether the node's data or its cluster has users, although the node was not told to apply them.
+    /// Whether the node's data or its cluster has users, although the node is not configured to use them.
     package var ignoresUsers: Bool { self.shared.access.directory.ignoresUsers }
 
     /// Stops admitting unauthenticated clients as soon as a member announces users, without waiting for their records.

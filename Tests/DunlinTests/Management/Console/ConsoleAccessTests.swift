@@ -29,7 +29,7 @@ struct ConsoleAccessTests {
     }
 
     @Test(
-        "without a token, access to the console depends on the request's source address",
+        "a console request without a token is allowed only from addresses that the anonymous setting permits",
         arguments: [
             ("127.0.0.1", [true, true, false]), ("127.9.9.9", [true, true, false]), ("::1", [true, true, false]),
             ("10.1.2.3", [false, true, false]), ("fd00::1", [false, true, false]), ("8.8.8.8", [false, false, false]),

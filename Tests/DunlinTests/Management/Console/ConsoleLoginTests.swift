@@ -11,7 +11,7 @@ struct ConsoleLoginTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let ann = ConsoleSessions.Owner(name: "ann")
 
-    @Test("a console login that is shared with a node with another clock keeps its lifetime, and its token is not sent")
+    @Test("a console login is shared without its token, and keeps its lifetime on a node with a different clock")
     func lifetime() throws {
         var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
         issuer.open("secret-token", self.ann, now: self.now)

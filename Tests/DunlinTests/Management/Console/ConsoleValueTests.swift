@@ -61,7 +61,7 @@ struct ConsoleValueTests {
         let (busy, idle) = (EmbeddedEventLoop(), EmbeddedEventLoop())
         let watch = LoopWatch()
         let start = NIODeadline.now()
-        // The first check only submits the task, so nothing is known about the time before it.
+        // The first check only submits the task, so it cannot report a loop as stuck yet.
         #expect(!watch.isAnyStuck([busy, idle], now: start))
         idle.run()
         #expect(!watch.isAnyStuck([busy, idle], now: start + .seconds(29)))

@@ -119,7 +119,7 @@ struct AlertTests {
         #expect(losses.alerts(of: "n1").map(\.identity) == ["bridge_dropped n1 hq"])
     }
 
-    @Test("an adoption that keeps restarting without progress is reported as stalled")
+    @Test("adopting a failed node's sessions is reported as stalled if it keeps restarting without progress")
     func anAdoptionThatKeepsRestartingIsStalled() {
         var watch = AdoptionWatch()
         let steps: [(seconds: Int64, sessions: Int, bytes: Int)] = [

@@ -67,7 +67,8 @@ private final class ServiceNetwork: Sendable {
 
     func wait(until condition: (State) -> Bool) async {
         let holds = await self.changed.wait(atMost: .seconds(300)) { condition(self.current) }
-        // Stopping a service cancels its requests to frozen peers, which may return after the test has ended.
+        // Skip the check after cancellation. Stopping a service cancels its requests to frozen peers, and they may
+        // return after the test has ended.
         if !Task.isCancelled { #expect(holds) }
     }
 

@@ -22,7 +22,7 @@ struct HealthTests {
     }
 
     @Test(
-        "an alert that keeps beginning and ending stays raised after a few times, until the flapping stops",
+        "an alert whose condition keeps coming and going stays raised after a few cycles, until the flapping stops",
         arguments: [10, 100, 1_000]
     )
     func aFlappingAlertBecomesALastingOne(period: Int) {

@@ -130,7 +130,7 @@ struct VirtualAddressTests {
     }
 
     @Test(
-        "if one of two clients with the same user and address returns with a new ID, the report names the other one",
+        "if one of two clients with the same user and address returns with a new ID, the other is reported missing",
         arguments: [
             (("historian", 1), ("mqttjs_1f0c", 1), "mqttjs_77ab"),
             (("historian", 3), ("mqttjs_1f0c", 0), "mqttjs_77ab"),

@@ -84,7 +84,7 @@ struct QueuePagingTests {
     }
 
     @Test(
-        "an interrupted paged queue migration delivers each message once and in order, and leaves no rows",
+        "an interrupted paged queue migration delivers each message once and in order, and leaves none in storage",
         arguments: Interruption.allCases
     )
     func migrates(interruption: Interruption) async throws {

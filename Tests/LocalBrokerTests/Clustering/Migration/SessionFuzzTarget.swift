@@ -58,7 +58,8 @@ struct SessionFuzzTarget: FuzzTarget {
         return true
     }
 
-    /// The bytes of two images of one session can differ, because sets are written in no particular order.
+    /// Checks that encoding and decoding preserve the messages and the image's size. The bytes are not compared,
+    /// because sets are written in no particular order.
     private static func checkRoundTrip(_ state: SessionState) throws {
         let image = SessionImage.encode(state, nowMilliseconds: 5)
         guard let again = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5) else {

@@ -34,7 +34,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "PUBACK for a retained message needs only a peer's write, unless that peer has a persistent subscriber"
+        "a retained message is acknowledged once a peer has written it, unless that peer has a persistent subscriber"
     )
     func written() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in

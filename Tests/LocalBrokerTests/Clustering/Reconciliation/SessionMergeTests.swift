@@ -56,7 +56,7 @@ struct SessionMergeTests {
         #expect(own.subscriptionStarts.precede(message: 6, matching: [added]))
     }
 
-    @Test("messages that are restored only in storage count as possibly sent, despite a gap in their identifiers")
+    @Test("restored messages that remain in storage count as possibly sent, even if their identifiers have a gap")
     func restoredTail() {
         var log = SessionQueue()
         for id: UInt16 in [10, 20] {
@@ -305,7 +305,7 @@ struct SessionMergeTests {
 
     // MARK: Original sessions
 
-    @Test("if a provisional session's original has ended and its node is dead, the original's status is 'ended'")
+    @Test("a peer learns that a provisional session's original has ended, and forgets this after a while")
     func originals() {
         var here = OriginalSessions()
         var peer = OriginalSessions()
