@@ -1,7 +1,7 @@
 /// Names of hosts that nobody can own on the internet.
 package enum LocalName {
-    /// Whether a name, in lowercase, cannot exist in the public domain name system: it has a single label, as container
-    /// names do, or ends in a reserved one (RFC 6761, RFC 6762, RFC 8375, and ICANN's for internal use).
+    /// Whether a lowercase name cannot exist in the public DNS. Such a name has a single label, as container names do,
+    /// or ends in a reserved domain (RFC 6761, RFC 6762, RFC 8375, and ICANN's `.internal`).
     package static func matches(_ host: String) -> Bool {
         let labels = host.split(separator: ".", omittingEmptySubsequences: false)
         guard labels.allSatisfy({ !$0.isEmpty && $0.utf8.allSatisfy(Self.isLetter) }) else { return false }

@@ -6,9 +6,9 @@ import Musl
 import Darwin
 #endif
 
-/// A user of this host. A switch to a user affects all threads of the process, so only commands may make one.
+/// A user of this host. Switching users affects all threads of the process, so only command-line commands may do it.
 package struct Account: Sendable {
-    /// The user who runs the node in the container image, and with the unit in `deploy`.
+    /// The user that runs the node in the container image and under the systemd unit in `deploy`.
     package static let serviceName: String = "dunlin"
     private static let groupsMax: Int = 1024
 
@@ -33,7 +33,7 @@ package struct Account: Sendable {
             let isRestored =
                 seteuid(0) == 0 && setreuid(self.realUser, 0) == 0 && setregid(self.realGroup, self.effectiveGroup) == 0
             precondition(isRestored, "the saved user is root")
-            // This fails only if the groups could not be changed before either.
+            // The result is ignored: if this call fails, the switch to the other user did not change the groups either.
             _ = setgroups(numericCast(self.groups.count), self.groups)
         }
     }

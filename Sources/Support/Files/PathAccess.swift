@@ -47,7 +47,8 @@ package struct PathAccess: Sendable {
     /// take no settings from it.
     package static func isUntrusted(_ path: String) -> Bool {
         guard let account = Self.serviceUser else { return false }
-        // A file of that user may have been copied, with its owner, to a place that the user cannot reach.
+        // Check the owner too, because a file of the service's user may have been copied, with its owner, to a place
+        // that the user cannot reach.
         return FileFacts(path)?.owner == Int(account.userID)
             || Self.serviceUser(controlling: path, includingContent: true) != nil
     }

@@ -92,7 +92,7 @@ package struct NodeFinder {
         let variable = self.environment[Self.socketVariable]
         if case .path(let path)? = variable.flatMap(ControlSocket.init(argument:)) { return [path] }
         return self.folders.filter { $0.isTrusted(by: self.userID) }.flatMap(\.sockets).filter { path in
-            // If the user cannot be switched, the request fails too, and reports that.
+            // Keep the socket if switching users fails. The request then fails in the same way, and reports the error.
             switch try? PathAccess(to: path).perform({ LocalSocket.occupant(of: path) }) {
             case .live?, .unknown?, nil: true
             case .nobody?, .dead?: false

@@ -90,7 +90,8 @@ struct MessagePrinter {
         }
         let isEmpty = message.payload.readableBytes == 0
         if self.isVerbose {
-            // An empty payload must be distinguishable from one that is a space.
+            // An empty payload is printed as "(null)", to distinguish it from a space. Without line endings, the whole
+            // message is omitted.
             if isEmpty, !self.hasLineEnd { return }
             self.output += message.topic.utf8
             self.output.append(UInt8(ascii: " "))

@@ -24,8 +24,8 @@ extension SessionState {
         return messages
     }
 
-    /// Takes over the other copy's owed and carried packet identifiers. The client may hold them although that copy has
-    /// no message in flight with them.
+    /// Adds the other copy's `owedReleases` and `carriedIdentifiers`. The client may still treat these packet
+    /// identifiers as in use, although that copy has no message in flight with them.
     mutating func addHeldIdentifiers(of other: SessionState) {
         self.owedReleases.formUnion(other.owedReleases)
         self.carriedIdentifiers.formUnion(other.carriedIdentifiers)

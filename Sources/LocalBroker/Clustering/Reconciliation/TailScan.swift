@@ -5,8 +5,8 @@ import NIOCore
 ///
 /// Owned by the shard's event loop.
 final class TailScan {
-    /// The limit on the weight of `found`, which corresponds to 4 MiB. Beyond it, the ledger removes the duplicates
-    /// that the merge misses.
+    /// The limit on `found.weight`, which corresponds to 4 MiB of memory. The scan stops at this limit, and the ledger
+    /// then removes the duplicates that the merge misses.
     static let weightMax: Int = 256 * 1_024
 
     private let shard: Shard
@@ -15,7 +15,7 @@ final class TailScan {
     private var cursor: UInt64
     private(set) var found: NumberRuns = NumberRuns()
 
-    /// - Parameter unidentifiedThrough: messages without identities are ignored above this number.
+    /// - Parameter unidentifiedThrough: the highest storage number at which a message without an identity is collected.
     init(_ session: Session, shard: Shard, unidentifiedThrough: UInt64 = .max) {
         self.shard = shard
         self.session = session

@@ -80,8 +80,8 @@ extension Connection {
         if hooks.isRunning { self.stall(for: hooks) }
     }
 
-    /// Handles no more packets until the hook has returned. The socket is read once more, because most hooks return
-    /// quickly, and pausing reads costs two system calls.
+    /// Handles no more packets until the hook has returned. Socket reads are not paused yet, so one more read may
+    /// occur: most hooks return quickly, and pausing reads costs two system calls.
     func stall(for hooks: ClientHooks) {
         guard !self.isStalled else { return }
         self.inbound.isStalled = true

@@ -21,7 +21,7 @@ extension Connection {
             // message.
             access.releaseHeld()
             if !isComplete, connection.isOpen {
-                // Many clients do not retry after "not authorized".
+                // Report "server busy", because many clients do not retry after "not authorized".
                 return connection.refuse(.serverBusy, "client refused: authorization of its will timed out")
             }
             guard responses[request] == true, connection.isOpen else { return then(connection, responses, isComplete) }

@@ -140,7 +140,8 @@ extension Delivery {
         guard let session = self.shard.sessions[clientID], session.location == location, session.phase != .departing,
             session.cutover?.isCaptured != true
         else { return false }
-        // A migrating session must accept the message here, because the destination does not receive it separately.
+        // Suspend the cutover, so that a migrating session accepts the message here. The destination does not receive
+        // the message separately.
         let cutover = session.cutover.take()
         defer { session.cutover = cutover }
         var context = PublishContext()

@@ -115,7 +115,8 @@ extension BrokerShared {
 
     func localEncoder(for publisher: String = "") -> LocalEncoder {
         LocalEncoder(
-            // Records are a few bytes larger than packets, but have the same size limit.
+            // Stay 64 bytes below the largest packet size, because a record is a few bytes larger than its packet but
+            // has the same size limit.
             maximumPacketSize: min(self.configuration.maximumPacketSize, FrameScanner.packetSizeMax - 64),
             topics: self.topicLimits,
             clock: self.clock,

@@ -9,7 +9,8 @@ import Protocol
 /// fault lasts, an MQTT 5 client gets a refusal. MQTT 3 has no refusals, and its clients retransmit only on a new
 /// connection.
 extension Connection {
-    /// How long an MQTT 3 client waits without an acknowledgement. It varies so that clients do not reconnect together.
+    /// How long an MQTT 3 client waits for an acknowledgement before the broker closes its connection. The time varies
+    /// so that clients do not reconnect together.
     private var closingDelay: TimeAmount { .seconds(20 + Int64(self.id % 5)) }
 
     var openReceipts: [PeerPromise] { self.acknowledgements.openReceipts + (self.delayed?.receiptsInRetry ?? []) }
@@ -63,7 +64,8 @@ extension Connection {
     private func refusal(of message: MessageView, _ packet: PublishedPacket) -> Delivery.Refusal? {
         if let refusal = self.delivery.refusal(of: message) { return refusal }
         if self.awaitsReplica(packet) { return .unreplicatedSession }
-        // The original has been routed although it could not be stored, so every reconnect would queue another copy.
+        // Hold back a retransmission while writes fail. Its original may have been routed without being stored, and
+        // every reconnect would then queue another copy.
         guard packet.isRepeated, let refusal = self.delivery.writeRefusal else { return nil }
         return self.delivery.needsDiskSpace(message) ? refusal : nil
     }
@@ -85,8 +87,8 @@ extension Connection {
     private func delay(_ message: UnroutedMessage) {
         self.beginDelay()
         self.delayed?.add(message)
-        // An MQTT 3 message may wait on every new connection, so it must not hold up the acknowledgements of other
-        // topics.
+        // Only MQTT 5 messages take a place in the acknowledgement queue. An MQTT 3 message cannot be refused and may
+        // be delayed again on every new connection, so it must not hold up the acknowledgements of other topics.
         guard self.version == .v5 else { return }
         let kind: AckKind = message.packet.qos == .atLeastOnce ? .pubAck : .pubRec
         self.acknowledgements.append(
@@ -118,7 +120,8 @@ extension Connection {
         self.delayed?.timer.schedule(on: self.shard) { [weak self] in self?.retryDelayed() }
     }
 
-    /// Keeps new messages on other topics from overtaking the delayed ones when the fault has ended.
+    /// Retries the delayed messages at once if the oldest can now be accepted, so that new messages on other topics do
+    /// not overtake them.
     func retryDelayedIfAdmitted() {
         guard let oldest: UnroutedMessage = self.delayed?.unrouted.first else { return }
         if oldest.withMessage({ self.refusal(of: $0, oldest.packet) == nil }) == true { self.retryDelayed() }
@@ -126,7 +129,8 @@ extension Connection {
 
     private func retryDelayed() {
         guard let delayed, let session else { return }
-        // Routing can close the connection.
+        // Keep the open receipts available during the retry, because routing can close the connection, and closing
+        // passes them to the session.
         delayed.receiptsInRetry = self.acknowledgements.openReceipts
         let unrouted: [UnroutedMessage] = delayed.takeAll()
         var hasUnstored: Bool = false

@@ -35,7 +35,7 @@ final class DelayedMessages {
     /// When the delay began, or when a delayed message last made progress.
     var lastProgress: NIODeadline
     var timer = BackoffTimer()
-    /// The open receipts of the acknowledgements that a retry has taken out of their queue.
+    /// The peers' confirmations that PUBREC packets wait for, while a retry has taken those packets out of their queue.
     var receiptsInRetry: [PeerPromise] = []
     private(set) var unrouted: [UnroutedMessage] = []
     private(set) var packetIDs = PacketIDSet()

@@ -8,8 +8,8 @@ import Synchronization
 final class PressureMonitor {
     private struct Entry {
         weak var session: Session?
-        /// The topics to list instead of the session's filters unless `readsAll` is set, because a client must not
-        /// affect topics that it may not read.
+        /// The topics of the messages that arrived for the session. Unless `readsAll` is set, they are listed instead
+        /// of the session's filters, because a client must not affect topics that it may not read.
         var topics: Set<[UInt8]> = []
         var readsAll: Bool = false
         var condition: PressuredFilter.Condition?

@@ -19,8 +19,9 @@ struct QueuePacing {
 
     /// Whether publishers should wait, as of the last update.
     private(set) var isSlowing: Bool = false
-    /// The queue length above which backpressure applies. It keeps a shrinking backlog from before the connection from
-    /// causing backpressure, and is 0 once the queue has been short.
+    /// The queue length above which backpressure applies, even if the queue is not full. It follows a shrinking queue
+    /// down, so that a client that is catching up on its offline backlog causes no backpressure. It is 0 once the queue
+    /// has been short.
     private var ceiling: Int = .max
     private var wasShort: Bool = true
     private var waitsUntil: NIODeadline = .distantPast

@@ -42,8 +42,8 @@ final class DisallowedTopics: Sendable {
 
     /// Whether a message deletes a retained message that strict topics would refuse.
     ///
-    /// Such a deletion is allowed, but is delivered to no subscriber. In a persistent session's queue, the deletion's
-    /// topic would also disconnect the client at every reconnect.
+    /// Such a deletion is allowed, but is delivered to no subscriber. It has the same disallowed topic, so in a
+    /// persistent session's queue it could disconnect the client at every reconnect.
     @inline(__always)
     func isSilentDeletion(_ message: MessageView) -> Bool {
         message.payload.isEmpty && message.retain && self.isStrict.load(ordering: .relaxed)

@@ -38,8 +38,9 @@ struct QueueSpace: Sendable {
     private var database: (size: Int, used: Int) = (0, 0)
     private var replicaUse: Int = 0
 
-    /// The free space plus the space of this node's database and replicas, at its recent maximum. If another program
-    /// fills the disk temporarily, publishers should wait rather than have their messages acknowledged and dropped.
+    /// The free space plus the space of this node's database and replicas. The recent maximum is used, so that queue
+    /// limits do not shrink if another program fills the disk temporarily. Publishers then wait, instead of having
+    /// their messages acknowledged and dropped.
     var capacity: Int { self.capacities.highest }
 
     /// The space in use. Replicas count, because a failover moves their queues into the database. They count only after

@@ -41,7 +41,7 @@ extension Shard {
         return isAllowed
     }
 
-    /// Above the session limit, a client without a session gets a session that ends with its connection. This breaks no
+    /// Above the session limit, makes a new session end with its connection instead of being persistent. This breaks no
     /// guarantee, whereas ending another client's session would.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
         guard !connection.isBridgeLink else { return }

@@ -29,7 +29,7 @@ extension Shard {
     /// The limit for `SessionQueue.byteCount`, unless memory is short.
     func bytesMax(of session: Session) -> Int {
         guard self.followsDisk(session) else { return self.configuration.maximumQueuedBytes }
-        // A migrating queue temporarily takes twice its space.
+        // A queue that is migrating or being merged has no limit, because it temporarily takes twice its space.
         guard session.phase == .present, session.sink == nil, !session.isMerging else { return .max }
         guard session.connection != nil else { return self.diskBytesMax(of: session, isConnected: false) }
         return max(self.diskBytesMax(of: session, isConnected: true), self.configuration.maximumQueuedBytes)
@@ -194,8 +194,8 @@ extension Broker {
 }
 
 extension Session {
-    /// The part of the queue that counts towards its limits. Duplicates are dropped only when their turn comes, and
-    /// must not displace other messages until then.
+    /// The part of the queue that counts towards its limits. A queue that may contain duplicates counts half, because
+    /// duplicates are dropped only when they are due to be sent, and must not displace other messages until then.
     fileprivate var countedQueue: (count: Int, bytes: Int) {
         let credit: RetainedCredit = self.state.retainedCredit
         let copies: Int = self.state.ledger?.mayHaveDuplicates == true ? 2 : 1

@@ -26,7 +26,7 @@ extension SessionQueue {
     mutating func remove(_ keys: inout Set<UInt64>) {
         // Iterate backwards, because finishing the first entry shifts the others.
         for offset in (0..<self.inFlight).reversed() where self.entry(offset).state != .done {
-            // An entry without a record has the offset of the next one.
+            // Skip an entry without a record: it has the same offset as the next entry, and so may have the same key.
             guard self.entry(offset).hasRecord, keys.remove(self.entry(offset).key) != nil else { continue }
             self.finish(self.entries.index(self.entries.startIndex, offsetBy: offset))
         }

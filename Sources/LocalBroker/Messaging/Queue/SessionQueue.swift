@@ -237,7 +237,7 @@ struct SessionQueue: Sendable {
         assert(self.heldWaitingCount > 0, "only a waiting message in memory can be sent")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight)
         if self.dropped > 0 {
-            // Dropped entries stay behind those in flight.
+            // Swap the message with the first dropped entry, so that the entries in flight stay contiguous.
             self.entries.swapAt(index, self.entries.index(index, offsetBy: self.dropped))
         }
         self.inFlight += 1
@@ -280,7 +280,7 @@ struct SessionQueue: Sendable {
 
     mutating func setPacketID(_ packetID: UInt16, at index: CircularBuffer<Entry>.Index) {
         self.entries[index].packetID = packetID
-        // This change stores the whole entry, whatever its state.
+        // `.received` serves here too, because it stores the whole entry, whatever its state.
         if self.entries[index].message != 0 { self.changes.append(.received(self.entries[index])) }
     }
 

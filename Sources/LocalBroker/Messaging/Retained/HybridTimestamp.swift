@@ -26,14 +26,15 @@ package struct HybridTimestamp: Comparable, Hashable, Sendable {
 
     /// This stamp or the next one, whichever has the right parity: deletions have odd counters, and messages even ones.
     ///
-    /// Two nodes may create the same stamp for a topic at the same moment, one for a deletion and the other for a
-    /// message. Without the parity, each node would keep its own result, because a deletion with a message's stamp only
-    /// means that the message has expired.
+    /// Two nodes may stamp a deletion and a message for the same topic at the same moment. The parity keeps these
+    /// stamps different. If they were equal, each node would keep its own result, because a deletion that has the same
+    /// stamp as a message is taken to mean only that the message has expired.
     func next(isDeletion: Bool) -> HybridTimestamp {
         self.isDeletion == isDeletion || self.rawValue == .max ? self : HybridTimestamp(rawValue: self.rawValue + 1)
     }
 
-    /// Skips the timestamps that an unreachable node may give to a will that replaces this value.
+    /// This stamp, advanced past the stamps that an unreachable node may give to a will that replaces the retained
+    /// message with this stamp.
     var skippingWills: HybridTimestamp {
         self.rawValue < UInt64.max - 4 ? HybridTimestamp(rawValue: self.rawValue + 2) : self
     }

@@ -53,7 +53,8 @@ struct TableLayout: Sendable {
 
     var checksum: String { "row_checksum(\(self.columns))" }
 
-    /// An expression that is true for an altered row. Rows of earlier releases have no checksum.
+    /// An SQL expression that is true if a row does not match its checksum. It is false for rows of earlier releases,
+    /// which have no checksum.
     func isCorrupt(in database: Database) throws -> String {
         try database.hasChecksums ? "coalesce(checksum != \(self.checksum), 0)" : "0"
     }

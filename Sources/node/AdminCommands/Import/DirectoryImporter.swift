@@ -148,7 +148,8 @@ struct DirectoryImporter {
         self.report.node = response.node
         if let refusal: DirectoryRefusal = response.refusal { throw refusal }
         self.unrestricted += response.unrestricted ?? 0
-        // A member that confirms a batch has the earlier ones too.
+        // Only the latest list of pending members matters, because a member that confirms a batch has the earlier ones
+        // too.
         if !isDryRun { self.report.pending = response.pending }
         return Set(response.skipped)
     }

@@ -106,7 +106,8 @@ struct DynamicSecurityConversion {
         self.addRole(Self.anonymousRole, permissions)
     }
 
-    /// The permissions that follow from the order and direction of the rules; nil if `plain` is equivalent.
+    /// The permissions that result when the first matching rule decides, separately for subscribing, receiving and
+    /// sending. Returns nil if they are equivalent to `plain`.
     ///
     /// - Parameter includesDefaults: whether to include what the defaults allow without any role.
     private mutating func correction(
@@ -117,7 +118,8 @@ struct DynamicSecurityConversion {
         var entries: [DynamicSecurityRules.Entry] = roles.flatMap(\.entries)
         guard entries.contains(where: { !$0.allows }) else { return nil }
         try self.countComparisons(entries.count * entries.count)
-        // A default also allows the `$` topics of the roles, which `#` does not match.
+        // A default that allows access also covers the `$` topics that the roles name. They are added separately,
+        // because `#` does not match them.
         let named: [ImportedFilter] = roles.flatMap { $0.subscribe + $0.receive }
         let open: [ImportedFilter] =
             includesDefaults || self.defaultRead.isEmpty

@@ -77,8 +77,8 @@ struct ImportPlan {
             if hash == nil { plan.noteUnusableHash(of: name) }
             plan.users.append(.init(name: name, user: DirectoryUser(passwordHash: hash)))
         }
-        // Any text with colons parses as a password file. Importing the wrong file would use up its names, because a
-        // name cannot be imported twice.
+        // Require at least one password hash, because any text with colons parses as a password file. Importing the
+        // wrong file would use up its names, as a name cannot be imported twice.
         guard plan.users.contains(where: { $0.user.passwordHash != nil }) else {
             throw ImportFailure("the file has no user with a supported password hash")
         }

@@ -162,7 +162,8 @@ struct MosquittoContent {
         var session: Session = self.sessions[index]
         let filters: [String] = exchange(&session.head.subscriptions, with: []).flatMap(\.subscriptions).map(\.filter)
         for old in try self.inOrderOfPublication(exchange(&session.deliveries, with: [])) {
-            // mosquitto queues all retained messages when it starts, including those that came from the remote broker.
+            // Skip the messages that the remote broker has received, and those that came from it. The latter can be
+            // here because mosquitto queues all retained messages when it starts.
             guard old.state != .received, try self.database.publisher(ofMessageAt: old.offset) != session.head.clientID
             else {
                 self.forwardedMessages += 1

@@ -53,7 +53,8 @@ package enum ProcessArguments {
     /// - Returns: nil if neither can be trusted.
     static func choose(runtime: [String], kernel: [String]) -> [String]? {
         if runtime.isEmpty { return kernel.isEmpty ? nil : kernel }
-        // Processor emulators add words in front. Without /proc the kernel's result is empty.
+        // Trust the runtime if the kernel's result is empty, as it is without /proc, or ends with the runtime's words.
+        // Only the end is compared, because CPU emulators add words in front.
         if kernel.isEmpty || kernel.suffix(runtime.count).elementsEqual(runtime) { return runtime }
         // If all words contain "=", the runtime has mistaken the environment for the arguments.
         return runtime.allSatisfy { $0.contains("=") } ? kernel : nil

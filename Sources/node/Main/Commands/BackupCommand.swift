@@ -85,7 +85,8 @@ struct BackupCommand: ParsableCommand {
                 )
             }
             if var invitation {
-                // This shows `restore` that the settings were made with this backup.
+                // Record the original directory's ID, so that `restore` can tell that the settings belong to this
+                // backup.
                 invitation.directory = DataSummary(of: backup.path).originID
                 try InviteCommand.write(invitation.encoded(), to: "\(backup.path)/\(DataBackup.settingsName)")
                 DurableFile.syncDirectoryIfPossible(backup.path)
@@ -107,7 +108,7 @@ struct BackupCommand: ParsableCommand {
         }
         guard let source = self.source, !PathAccess.isUntrusted(source) else { return nil }
         let summary = DataSummary(of: source)
-        // A directory has an ID once a node has used it.
+        // A directory without an ID has never been used by a node, so it may be a backup with settings.
         return summary.id == nil ? try Invitation.stored(inBackup: source, summary) : nil
     }
 
