@@ -76,20 +76,20 @@ package struct PathAccess: Sendable {
     /// - Returns: that user; nil if there is no such step, or if this process is not root.
     private static func serviceUser(controlling path: String, includingContent: Bool) -> Account? {
         guard let account = Self.serviceUser else { return nil }
-        let rights = Rights(user: Int(account.userID), groups: account.groupIDs.map(Int.init))
+        let permissions = UserPermissions(user: Int(account.userID), groups: account.groupIDs.map(Int.init))
         var remaining = Self.names(in: path)
         if path.utf8.first != UInt8(ascii: "/") {
             remaining = Self.names(in: FileManager.default.currentDirectoryPath) + remaining
         }
         // The entries from the root directory to the current position. None of them is a link.
         var trail: [(path: String, facts: FileFacts)] = []
-        var isReachable: Bool { trail.dropLast().allSatisfy { rights.canEnter($0.facts) } }
+        var isReachable: Bool { trail.dropLast().allSatisfy { permissions.canEnter($0.facts) } }
         var links = 0
         while !remaining.isEmpty, links <= Self.linksMax {
             let name = remaining.removeFirst()
             let next = "\(trail.last?.path ?? "")/\(name)"
             let facts = FileFacts(next)
-            if let parent = trail.last?.facts, isReachable, rights.canReplace(facts, in: parent) { return account }
+            if let parent = trail.last?.facts, isReachable, permissions.canReplace(facts, in: parent) { return account }
             guard let facts else { return nil }
             if name == ".." {
                 _ = trail.popLast()
@@ -103,7 +103,7 @@ package struct PathAccess: Sendable {
             }
         }
         guard includingContent, let last = trail.last?.facts, isReachable else { return nil }
-        return rights.canChange(last) ? account : nil
+        return permissions.canChange(last) ? account : nil
     }
 
     private static func names(in path: String) -> [String] {
@@ -112,7 +112,7 @@ package struct PathAccess: Sendable {
 }
 
 /// What a user may do, according to the owners and modes of files. An owner may do anything, by changing the mode.
-private struct Rights {
+private struct UserPermissions {
     let user: Int
     let groups: [Int]
 

@@ -8,7 +8,8 @@ import Testing
 struct FileTextTests {
     @Test(
         "a file decodes to the same lines in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases)
+        arguments: FileForm.allCases
+    )
     func forms(form: FileForm) {
         let lines = ["# Grüße 🦆", "", "a: b", "ﬁn"]
         let text = FileText.decode(form.bytes(lines.map { $0 + "\n" }.joined()))

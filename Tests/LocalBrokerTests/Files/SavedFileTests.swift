@@ -13,7 +13,8 @@ import Testing
 struct SavedFileTests {
     @Test(
         "a password file yields the same users in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases)
+        arguments: FileForm.allCases
+    )
     func passwords(form: FileForm) async throws {
         try await TestFiles.run { files in
             let (anna, bert) = (TestFiles.hash("a"), TestFiles.hash("b"))
@@ -26,7 +27,8 @@ struct SavedFileTests {
 
     @Test(
         "an ACL file yields the same rules in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases)
+        arguments: FileForm.allCases
+    )
     func rules(form: FileForm) async throws {
         try await TestFiles.run { files in
             let text = "topic write first\nuser büro 2\ntopic write straße/#\n"
@@ -42,7 +44,8 @@ struct SavedFileTests {
 
     @Test(
         "a JWT secret file yields the same key in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases)
+        arguments: FileForm.allCases
+    )
     func secret(form: FileForm) async throws {
         try await TestFiles.run { files in
             let secret = "a secret of more than 32 bytes, with ä"
@@ -58,7 +61,8 @@ struct SavedFileTests {
 
     @Test(
         "JWT keys are read from PEM or key set files in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases)
+        arguments: FileForm.allCases
+    )
     func tokenKeys(form: FileForm) async throws {
         try await TestFiles.run { files in
             let (first, second, third) = (ES256PrivateKey(), ES256PrivateKey(), ES256PrivateKey())
@@ -77,7 +81,8 @@ struct SavedFileTests {
 
     @Test(
         "certificate, CA and private key files are read in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases)
+        arguments: FileForm.allCases
+    )
     func certificates(form: FileForm) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
