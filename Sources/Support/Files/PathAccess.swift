@@ -58,6 +58,33 @@ package struct PathAccess: Sendable {
         try PathAccess(to: path).perform { try FileContents.read(path, bytesMax: bytesMax) }
     }
 
+    /// Runs `connect` with the permissions for a socket, and passes it the path to connect to.
+    ///
+    /// Root keeps its own permissions for a socket that it has itself created below a directory that the service's user
+    /// can write to, as a node that runs as root does. The user cannot create a socket that belongs to root, and links
+    /// to root's other sockets do not count.
+    package static func reach<Value>(socket path: String, _ connect: (String) throws -> Value) throws -> Value {
+        let permissions = PathAccess(to: path)
+        #if os(Linux)
+        // This is O_PATH, which Swift does not import. The descriptor keeps naming the same file if the path changes.
+        let pathOnly: CInt = 0o10_000_000
+        let descriptor: CInt = permissions.isRestricted ? open(path, pathOnly | O_CLOEXEC) : -1
+        if descriptor >= 0 {
+            defer { close(descriptor) }
+            let pinned = "/proc/self/fd/\(descriptor)"
+            var status = stat()
+            // The location is read after the number of links, so that a hard link cannot be removed unnoticed.
+            if fstat(descriptor, &status) == 0, status.st_uid == 0, status.st_nlink == 1,
+                let location = try? FileManager.default.destinationOfSymbolicLink(atPath: pinned),
+                !location.hasSuffix(" (deleted)"), PathAccess(to: location).isRestricted
+            {
+                return try connect(pinned)
+            }
+        }
+        #endif
+        return try permissions.perform { try connect(path) }
+    }
+
     /// Runs `body` with these permissions. Files that it opens remain usable afterwards.
     package func perform<Value>(_ body: () throws -> Value) throws -> Value {
         guard let account = self.account else { return try body() }

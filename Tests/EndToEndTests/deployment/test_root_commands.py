@@ -3,6 +3,8 @@
 All links, files and sockets are in the test's private view of the machine, which is stored in its temporary folder.
 """
 
+import base64
+import json
 import sys
 
 import pytest
@@ -145,3 +147,44 @@ with sqlite3.connect("{DATA}/dunlin.db") as database:
     host.run(f"{sys.executable} -; sed -i /^DUNLIN_NAME=/d /etc/dunlin/dunlin.env", change)
     for command in ("invite -", "init --force --no-start"):
         assert "unusual characters" in refusal(host, f"dunlin {command}"), command
+
+
+def test_root_takes_no_settings_from_further_files_of_the_unit_that_the_service_user_can_change(host):
+    drop_in = "/etc/systemd/system/dunlin.service.d/more.conf"
+    host.run(f"mkdir -p $(dirname {drop_in}); echo DUNLIN_SHARDS=1 >/etc/more.env")
+    host.run(f"cat >{drop_in}; dunlin invite -", "[Service]\nEnvironmentFile=/etc/more.env\n")
+    for path in ("/etc/more.env", drop_in):
+        assert f"the user dunlin can change {path}" in refusal(host, f"chown dunlin {path}; dunlin invite -")
+        host.run(f"chown root {path}")
+    host.run(f"cat >{drop_in}", f"[Service]\nEnvironmentFile=-{DATA}/missing.env\n")
+    assert f"the user dunlin can change {DATA}/missing.env" in refusal(host, "dunlin invite -")
+    host.run(f"ln -sf /dev/null {drop_in}; dunlin invite -")
+
+
+def test_root_reaches_and_backs_up_its_own_node_in_a_directory_of_the_service_user(host):
+    # The node runs as in a container that is started with `--user 0`.
+    start = f"""
+find {DATA} -mindepth 1 -delete
+install -d -m 777 /var/lib/shared
+export DUNLIN_CONTROL_SOCKET={DATA}/control.sock
+(umask 077; exec dunlin --data {DATA} --shards 1) >/var/log/node.log 2>&1 &
+node=$!
+trap 'kill $node; wait $node' EXIT
+until dunlin status --ready >/dev/null 2>&1; do kill -0 $node; sleep 0.1; done
+"""
+    host.run(f"{start}dunlin backup {VAULT}/second; dunlin backup /var/lib/shared/third --data {DATA}")
+    host.run(f"test -s {VAULT}/second/dunlin.db; test -s /var/lib/shared/third/dunlin.db")
+
+
+def test_a_linked_folder_in_the_data_directory_gives_no_access_to_the_sockets_of_root(host):
+    as_service(host, f"ln -s {VAULT} folder")
+    status = f"dunlin status --node {DATA}/folder/other.sock"
+    assert host.run(f"{sys.executable} - {VAULT}/other.sock {status}", LISTEN) == "untouched\n"
+
+
+def test_an_invitation_names_the_program_by_the_path_that_release_0_6_0_replaces(host):
+    host.run("install -D -m 644 deploy/gateway/keepalived.conf /etc/keepalived/keepalived.conf")
+    lines = host.run("dunlin invite -").splitlines()
+    keepalived = json.loads(base64.b64decode("".join(lines[3:-1])))["keepalived"]
+    assert 'notify_master "/usr/local/bin/node wake' in keepalived
+    assert "/usr/local/bin/dunlin" not in keepalived

@@ -18,9 +18,12 @@ import Darwin
 package struct ControlClient {
     /// The path of the node's socket.
     package let path: String
+    /// Whether requests fail unless the node runs as root.
+    private let requiresRoot: Bool
 
-    package init(path: String) {
+    package init(path: String, requiresRoot: Bool = false) {
         self.path = path
+        self.requiresRoot = requiresRoot
     }
 
     package func send<Request: ControlRequest>(
@@ -54,9 +57,10 @@ package struct ControlClient {
             guard encoded.count <= ControlMessage.requestBytesMax else {
                 throw ControlFailure("it is larger than \(ControlMessage.requestBytesMax) bytes")
             }
-            let socket = try PathAccess(to: self.path).perform {
-                try LocalSocket(connectingTo: self.path, within: timeout)
+            let socket = try PathAccess.reach(socket: self.path) { (path: String) throws -> LocalSocket in
+                try LocalSocket(connectingTo: path, within: timeout)
             }
+            if self.requiresRoot, !socket.isPeerRoot { throw SocketError(EPERM) }
             try socket.write(encoded)
             line = try socket.readLine(bytesMax: ControlMessage.responseBytesMax)
         } catch let error as SocketError {

@@ -67,6 +67,19 @@ package final class LocalSocket {
         if self.descriptor >= 0 { close(self.descriptor) }
     }
 
+    /// Whether the kernel confirms that root opened the listening socket. This is known only on Linux.
+    var isPeerRoot: Bool {
+        #if os(Linux)
+        // The kernel writes a `ucred`, which Swift does not import: the IDs of the process, the user and the group.
+        var credentials = [UInt32](repeating: UInt32.max, count: 3)
+        var size = socklen_t(3 * MemoryLayout<UInt32>.size)
+        let result = getsockopt(self.descriptor, SOL_SOCKET, SO_PEERCRED, &credentials, &size)
+        return result == 0 && credentials[1] == 0
+        #else
+        return false
+        #endif
+    }
+
     package func write(_ bytes: [UInt8]) throws(SocketError) {
         var rest = bytes[...]
         while !rest.isEmpty {

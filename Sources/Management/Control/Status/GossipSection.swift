@@ -33,8 +33,8 @@ package struct GossipSection: StatusSection {
                 ("probes", "\(count("probes")), failed \(count("probes_failed"))"),
                 ("exchanges", "\(count("exchanges")), failed \(count("exchanges_failed"))"),
                 ("streams", "\(count("streams_accepted")) accepted"),
-                ("refutations", "\(count("refutations"))"),
-                ("starvations", "\(count("starvations"))"),
+                ("false alarms", "\(count("refutations")) about this node"),
+                ("stalls", "\(count("starvations"))"),
                 ("dropped", StatusText.counters(self.counters.filter { dropped.contains($0.key) })),
             ]
         )

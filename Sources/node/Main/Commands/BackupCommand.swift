@@ -71,7 +71,16 @@ struct BackupCommand: ParsableCommand {
 
     func run() throws {
         let (source, socket) = try self.source.map { ($0, PathAccess.own) } ?? self.querySource()
-        let writer = PathAccess(to: self.directory)
+        var writer = PathAccess(to: self.directory)
+        // A node can name any directory, so that directory is read with the node's own permissions.
+        var reader: PathAccess? = socket.isRestricted && !writer.isRestricted ? socket : nil
+        let isDataShared = PathAccess(inside: source).isRestricted
+        if isDataShared || socket.isRestricted || writer.isRestricted, self.isUsedByRootNode(source) {
+            reader = PathAccess.own
+            // A service on the same host must still not control the destination, unless it controls the data anyway.
+            let hasService: Bool = try InstalledService.find() != nil
+            if isDataShared || !hasService { writer = PathAccess.own }
+        }
         let invitation = try self.settings()
         if invitation != nil { try SiteLayout.requireTrusted(self.directory, otherwise: "choose another directory") }
         do {
@@ -80,8 +89,7 @@ struct BackupCommand: ParsableCommand {
                     of: source,
                     at: self.directory,
                     keepsRetained: !self.withoutRetained,
-                    // A node can name any directory, so that directory is read with the node's own permissions.
-                    reader: socket.isRestricted && !writer.isRestricted ? socket : nil
+                    reader: reader
                 )
             }
             if var invitation {
@@ -110,6 +118,18 @@ struct BackupCommand: ParsableCommand {
         let summary = DataSummary(of: source)
         // A directory without an ID has never been used by a node, so it may be a backup with settings.
         return summary.id == nil ? try Invitation.stored(inBackup: source, summary) : nil
+    }
+
+    /// Whether a node that runs as root has this data directory. The kernel reports the node's user, so the service's
+    /// user cannot forge the answer, as it could by renaming files.
+    private func isUsedByRootNode(_ source: String) -> Bool {
+        // If the node exits meanwhile, the request fails instead of raising SIGPIPE.
+        signal(SIGPIPE, SIG_IGN)
+        guard let client = try? NodeFinder(wanted: self.options.node).find(),
+            let response = try? ControlClient(path: client.path, requiresRoot: true).send(DataRequest()),
+            let directory = try? response.found()
+        else { return false }
+        return SiteLayout.absolute(directory) == SiteLayout.absolute(source)
     }
 
     /// - Returns: the running node's data directory, and the permissions for its control socket.

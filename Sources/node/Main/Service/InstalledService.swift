@@ -30,6 +30,8 @@ struct InstalledService {
     private static let bytesMax: Int = 1 << 20
 
     private let unit: ServiceUnit
+    /// The unit file and its drop-in files.
+    private let unitFiles: [String]
 
     /// - Returns: nil if there is no such service, or if it runs another executable.
     static func find() throws(UnreadableFile) -> InstalledService? {
@@ -45,12 +47,25 @@ struct InstalledService {
             }
         }
         var unit = ServiceUnit()
-        for path in [path] + dropIns.sorted(by: <).map(\.value) { unit.apply(try Self.read(path)) }
+        let unitFiles: [String] = [path] + dropIns.sorted(by: <).map(\.value)
+        for path in unitFiles { unit.apply(try Self.read(path)) }
         guard let program: String = unit.command.first, Self.isThisProgram(program) else { return nil }
-        return InstalledService(unit: unit)
+        return InstalledService(unit: unit, unitFiles: unitFiles)
     }
 
     var arguments: [String] { Array(self.unit.command.dropFirst()) }
+
+    /// All files from which systemd takes the node's arguments and variables, including optional ones that are missing.
+    var files: [String] {
+        let environmentFiles: [String] = self.unit.environmentFiles.map {
+            $0.hasPrefix("-") ? String($0.dropFirst()) : $0
+        }
+        // Anybody can write to /dev/null, which masks a file, but it stays empty.
+        return (self.unitFiles + environmentFiles).filter { (path: String) -> Bool in
+            let target: String = (try? FileManager.default.destinationOfSymbolicLink(atPath: path)) ?? path
+            return target != "/dev/null" || PathAccess(to: path).isRestricted
+        }
+    }
 
     /// The variables that systemd would start the node with.
     func environment() throws(UnreadableFile) -> [String: String] {
@@ -64,10 +79,10 @@ struct InstalledService {
     }
 
     private static func read(_ path: String) throws(UnreadableFile) -> String {
-        do throws(AccessFileError) {
-            return FileText.decode(try FileContents.read(path, bytesMax: Self.bytesMax))
+        do {
+            return FileText.decode(try PathAccess.read(path, bytesMax: Self.bytesMax))
         } catch {
-            throw UnreadableFile(path: path, reason: error.description)
+            throw UnreadableFile(path: path, reason: "\(error)")
         }
     }
 

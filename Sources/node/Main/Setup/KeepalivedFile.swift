@@ -24,12 +24,15 @@ struct KeepalivedFile {
 
     private var content: SettingsText
 
-    /// The file's text for an invitation. It has the executable path and service check of the sample in place of this
-    /// host's. The source address is commented out, because release 0.6.0 would copy it to the joining host.
+    /// The file's text for an invitation. It has the sample's service check, and the former path of the program, which
+    /// is the only one that release 0.6.0 replaces with its own. The source address is commented out, because that
+    /// release would copy it to the joining host.
     var text: String {
         var source = VRRPSource(in: self.content.text)
         source.disable()
-        return source.text
+        var exported = SettingsText(source.text)
+        exported.replace([Self.sampleProgram: Self.formerProgram])
+        return exported.text
     }
 
     /// The address from which the file's host sends VRRP; nil if keepalived chooses it.

@@ -50,6 +50,7 @@ struct SiteLayout {
             self.service = try InstalledService.find()
         }
         for path in [self.directory, self.environmentFile, self.keepalivedFile] { try Self.requireTrusted(path) }
+        for path in self.service?.files ?? [] { try Self.requireTrusted(path) }
         let invocation = try self.invocation()
         let named = try Settings(arguments: invocation.arguments, environment: invocation.environment) { _ in "" }
         try Self.requireTrusted(named.options.config?.path ?? self.settingsFile)

@@ -164,6 +164,7 @@ struct StatusTests {
         let text = try #require(response.gossip?.text)
         #expect(text.contains("  members       2 alive, 1 dead\n"))
         #expect(text.contains("  health score  3 (0 is healthy)\n"))
+        #expect(text.contains("  false alarms  0 about this node\n  stalls        0\n"))
         #expect(text.contains("  dropped       replayed 2, strangers dropped 1\n"))
         #expect(try #require(Self.response().gossip?.text).contains("  dropped       none\n"))
         let gossip = try #require(try Self.json(response)["gossip"] as? [String: Any])
