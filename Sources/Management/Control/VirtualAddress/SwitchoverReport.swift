@@ -36,7 +36,7 @@ package struct SwitchoverReport: Encodable, Sendable {
     private var returnedByName: Set<Int> = []
     /// The clients with new IDs, by user and address. Each group is the largest that was connected at one time, so a
     /// client that returns twice with different IDs counts once.
-    private var newcomers: [[String?]: [VirtualClient]] = [:]
+    private var withNewIDs: [[String?]: [VirtualClient]] = [:]
 
     /// - Parameter moved: the response to `SwitchoverRequest.Step.move`.
     package init(_ moved: SwitchoverRequest.Response) {
@@ -56,8 +56,8 @@ package struct SwitchoverReport: Encodable, Sendable {
             self.arrivalSeconds[client.nameKey] = Double(milliseconds / 10) / 100
         }
         let known = Set(self.before.map(\.nameKey))
-        let newcomers = Dictionary(grouping: connected.filter { !known.contains($0.nameKey) }, by: \.hostKey)
-        self.newcomers.merge(newcomers) { $1.count >= $0.count ? $1 : $0 }
+        let withNewIDs = Dictionary(grouping: connected.filter { !known.contains($0.nameKey) }, by: \.hostKey)
+        self.withNewIDs.merge(withNewIDs) { $1.count >= $0.count ? $1 : $0 }
         let named = Dictionary(connected.map { ($0.nameKey, $0) }) { first, _ in first }
         var unmatched: [Int] = []
         for (index, old) in self.before.enumerated() {
@@ -75,7 +75,7 @@ package struct SwitchoverReport: Encodable, Sendable {
     private mutating func matchNewClientIDs(with indices: [Int]) {
         for index in indices { (self.clients[index].state, self.clients[index].seconds) = (.missing, nil) }
         var unmatched = indices.sorted { self.before[$0].subscriptions > self.before[$1].subscriptions }
-        var candidates = self.newcomers.values.flatMap { $0 }
+        var candidates = self.withNewIDs.values.flatMap { $0 }
         let similarities: [(VirtualClient) -> String] = [
             { "\($0.idPattern) \($0.subscriptions)" }, { $0.idPattern }, { "\($0.subscriptions)" }, { _ in "" },
         ]
