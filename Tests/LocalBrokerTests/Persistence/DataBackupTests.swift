@@ -83,7 +83,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("a backup is private to its owner, and includes the directory's files except transient ones")
+    @Test("a backup has owner-only permissions and includes all of the data directory's files except transient ones")
     func files() async throws {
         try await TemporaryDirectory.with { directory in
             let (data, copy) = ("\(directory)/data", "\(directory)/copy")
@@ -178,7 +178,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("a backup of a corrupt database fails at once, rather than at the restore")
+    @Test("backing up a corrupt database fails with an error and leaves no files")
     func corrupt() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"

@@ -89,7 +89,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a database with an empty write-ahead log is reported as lacking its log")
+    @Test("a database copied with an empty write-ahead log is reported as incomplete")
     func emptyLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -141,7 +141,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a database of an earlier release has no log marker and is accepted as complete")
+    @Test("a database from a release that did not record whether it needs a log is accepted as complete")
     func earlierRelease() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -167,7 +167,7 @@ struct DatabaseLogTests {
 
 @Suite("Reasons why a directory cannot be written")
 struct WriteObstacleTests {
-    @Test("a full or read-only disk counts as a temporary write obstacle, and other errors do not")
+    @Test("a full or read-only disk counts as a temporary write failure, but an I/O or permission error does not")
     func kinds() {
         #expect(WriteObstacle(ENOSPC) == .full)
         #expect(WriteObstacle(EDQUOT) == .full)
@@ -176,7 +176,7 @@ struct WriteObstacleTests {
         #expect(WriteObstacle(EACCES) == nil)
     }
 
-    @Test("probing a writable directory finds no obstacle and leaves no files")
+    @Test("checking whether a directory is writable reports no problem if it is, and leaves no files")
     func room() async throws {
         try await TemporaryDirectory.with { directory async throws in
             #expect(WriteObstacle.find(in: directory) == nil)

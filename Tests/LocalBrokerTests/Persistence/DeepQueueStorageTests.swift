@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Storage of deep queues")
 struct DeepQueueStorageTests {
-    @Test("MessageCounts detects each message's first and last reference, as a dictionary of counts does")
+    @Test("MessageCounts reports when a message gains its first reference and when it loses its last")
     func counts() {
         var random = SplitMix64(seed: 1)
         var counts = MessageCounts()
@@ -32,7 +32,7 @@ struct DeepQueueStorageTests {
         #expect(counts.entryCount == 100)
     }
 
-    @Test("deliveries without a session are deleted in pages, and their session number is not reused")
+    @Test("stored deliveries of a missing session are deleted in pages, and that session's number is not reused")
     func orphans() async throws {
         let storage = FaultyStorage()
         var changes: [StorageChange] = []
@@ -84,7 +84,7 @@ struct DeepQueueStorageTests {
         }
     }
 
-    @Test("large messages are read in bounded pages, and deleting them shrinks a promoted replica")
+    @Test("large stored messages are read a few at a time, and deleting them shrinks a promoted replica's database")
     func largeMessages() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.openShrinkable(directory: directory)

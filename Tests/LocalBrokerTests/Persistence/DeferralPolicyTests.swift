@@ -28,7 +28,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
     }
 
-    @Test("a subscriber that is too slow for deferred writes does not lengthen the wait for acknowledgements")
+    @Test("the time that a storage write is deferred ignores the round trips of subscribers too slow for deferral")
     func allowance() {
         var policy = DeferralPolicy()
         policy.note(roundTrip: .milliseconds(5))
@@ -39,7 +39,7 @@ struct DeferralPolicyTests {
         #expect(policy.allowance == .milliseconds(4))
     }
 
-    @Test("one sample a minute keeps a round-trip estimate current, and a single slow sample is tolerated")
+    @Test("a subscriber sampled once a minute counts as fast despite one slow round trip, but not after several")
     func estimate() {
         var estimate = RoundTripEstimate()
         #expect(estimate.value > DeferralPolicy.roundTripMax)
@@ -63,7 +63,7 @@ struct DeferralPolicyTests {
         #expect(estimate.value > DeferralPolicy.roundTripMax)
     }
 
-    @Test("deliveries with deferred writes are stored once they are overdue, and later ones are deferred again")
+    @Test("overdue deferred deliveries are stored, and later deliveries can still be deferred for the maximum delay")
     func timer() {
         var deferred = DeferredDeliveries<Int>()
         for message: UInt64 in 1...20 { _ = deferred.add(.test(message: message)) { _ in } }

@@ -9,7 +9,7 @@ struct DeferredDeliveriesTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let allowance = TimeAmount.microseconds(400)
 
-    @Test("if all receivers acknowledge in time, the publisher is acknowledged without a write")
+    @Test("if all subscribers acknowledge a message in time, the publisher is acknowledged without a storage write")
     func acknowledged() {
         var deferred = DeferredDeliveries<String>()
         deferred.add(1, for: 1)
@@ -25,7 +25,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.isEmpty)
     }
 
-    @Test("a delivery that is not acknowledged in time is stored, and then needs an explicit deletion")
+    @Test("a deferred delivery that is not acknowledged in time is stored, so a late acknowledgement must delete it")
     func late() {
         var deferred = DeferredDeliveries<String>()
         for message: UInt64 in 1...2 { deferred.add(message, for: 1) }
@@ -72,7 +72,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.timerDue == self.start + DeferredDeliveries<String>.delayMax)
     }
 
-    @Test("only a limited number of a message's deliveries are deferred")
+    @Test("if a message has many subscribers, the storage write is deferred for only a limited number of them")
     func many() {
         var deferred = DeferredDeliveries<String>()
         let taken = (1...100).count { deferred.add(1, for: $0) }

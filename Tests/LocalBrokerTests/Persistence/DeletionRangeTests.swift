@@ -5,7 +5,7 @@ import Testing
 @testable import LocalBroker
 
 struct DeletionRangeTests {
-    @Test("deleting ranges of messages keeps the rows in between, and those of other shards and sessions")
+    @Test("deleting many messages in one write removes only their rows, not adjacent rows of any shard or session")
     func deletesOnlyTheNamedRows() async throws {
         var random = SplitMix64(seed: 1)
         var puts: [StorageChange] = []

@@ -49,7 +49,7 @@ struct DiskSpaceTests {
     }
 
     @Test(
-        "after refusing a message for lack of space, storage counts as full until the message fits or time runs out",
+        "after a message is refused for lack of space, storage counts as full until it would fit or a timeout passes",
         arguments: [false, true]
     )
     func refusal(expires: Bool) {

@@ -176,7 +176,7 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("a failed page read that no replica wants any more does not keep waking the storage writer")
+    @Test("the storage writer stops retrying a failed page read once no replica needs the page")
     func abandonedRead() async throws {
         try await ManualWriter.run { bench async throws in
             let replication = PageRequester()
@@ -191,7 +191,10 @@ struct LazyWriteTests {
         }
     }
 
-    @Test("the storage writer wakes immediately even if its timer's event loop is not running", .timeLimit(.minutes(5)))
+    @Test(
+        "an immediate wake-up reaches the storage writer even if the event loop of its timer is not running",
+        .timeLimit(.minutes(5))
+    )
     func immediateWakeUp() async {
         let loop = NIOAsyncTestingEventLoop()
         let alarm = WriterAlarm()
@@ -201,7 +204,7 @@ struct LazyWriteTests {
         await loop.shutdownGracefully()
     }
 
-    @Test("the storage thread runs its task on its own event loop, where the writer's timers fire")
+    @Test("a task on the storage thread runs on that thread's event loop, and is woken by the storage writer's timer")
     func thread() async {
         await StorageThread.run { loop in
             #expect(loop.inEventLoop && BlockingTask.isCurrent)

@@ -46,7 +46,10 @@ struct OwedRetainedTests {
         }
     }
 
-    @Test("pending retained messages are sent after a restart, each once", arguments: [QoS.atLeastOnce, .exactlyOnce])
+    @Test(
+        "retained messages that a subscriber had not yet received before a restart are sent afterwards, each once",
+        arguments: [QoS.atLeastOnce, .exactlyOnce]
+    )
     func nextStart(qos: QoS) async throws {
         let storage = MemoryStorage()
         var received: [String] = []
@@ -69,7 +72,7 @@ struct OwedRetainedTests {
         #expect(try await self.owed(storage) == [nil])
     }
 
-    @Test("subscribing again while retained messages are pending sends all of them a second time")
+    @Test("a client that subscribes again before it has received all retained messages gets each of them twice")
     func subscribedAgain() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -85,7 +88,7 @@ struct OwedRetainedTests {
         #expect(try await self.owed(storage) == [nil])
     }
 
-    @Test("unsubscribing cancels the pending retained messages")
+    @Test("unsubscribing cancels the retained messages that have not yet been sent for the subscription")
     func unsubscribed() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -21,7 +21,7 @@ struct PendingChangesTests {
         .setting(Stored.Setting(name: "n", value: value))
     }
 
-    @Test("a message for many sessions is written once")
+    @Test("a message queued for many sessions is written to storage only once")
     func writtenOnce() {
         var pending = PendingChanges()
         for session in 1...3 { pending.add(self.enqueue(UInt64(session), 7)) }
@@ -109,7 +109,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.put(self.setting("b"))])
     }
 
-    @Test("pending changes of a deleted session are not written")
+    @Test("deleting a session discards its changes that have not yet been written to storage")
     func deletedSession() {
         var pending = PendingChanges()
         pending.add(.put(.receipt(Stored.Receipt(session: 1, packetID: 5))))
@@ -125,7 +125,10 @@ struct PendingChangesTests {
         #expect(pending.take() == [.put(values[0])])
     }
 
-    @Test("purging a tombstone deletes only older retained values", arguments: [false, true])
+    @Test(
+        "purging a retained message's tombstone deletes an older value of the topic from storage, but not a newer one",
+        arguments: [false, true]
+    )
     func tombstone(comesFirst: Bool) {
         var pending = PendingChanges()
         let entries = [
@@ -205,7 +208,7 @@ struct PendingChangesTests {
         #expect(changes.contains(.put(self.setting("b"))))
     }
 
-    @Test("a message that is delivered during a failed write is not retried")
+    @Test("if a message is delivered while its storage write is failing, the write is not retried")
     func failedAndDelivered() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 7))
@@ -215,7 +218,7 @@ struct PendingChangesTests {
         #expect(pending.isEmpty)
     }
 
-    @Test("a message that is queued again while its deletion from storage fails is deleted after the new delivery")
+    @Test("if a message's deletion from storage fails and it is queued again, it is deleted after the new delivery")
     func failedDeletion() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7])
@@ -227,7 +230,7 @@ struct PendingChangesTests {
         #expect(pending.take().contains(.delete(.message(7))))
     }
 
-    @Test("a session that could not be deleted is deleted later")
+    @Test("a session's deletion from storage is retried after a failed write")
     func failedSessionDeletion() {
         var pending = PendingChanges()
         pending.add(.deleteSession(1))

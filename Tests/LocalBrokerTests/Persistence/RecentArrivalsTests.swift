@@ -45,7 +45,7 @@ struct RecentArrivalsTests {
         }
     }
 
-    @Test("a message that arrives with several migrated sessions gets one storage number, unless its expiries differ")
+    @Test("a message that arrives with several migrated sessions is stored once, unless its expiry times differ")
     func sharing() {
         var node = Destination()
         let first = node.receive([1, 2, 3], expiry: 9_000)
@@ -71,7 +71,7 @@ struct RecentArrivalsTests {
         #expect((owners.count == 100 + Int(sessions)) == (sessions <= 62))
     }
 
-    @Test("the storage numbers that migrated sessions share are forgotten once no more sessions arrive")
+    @Test("once sessions stop arriving by migration, the node clears the index that lets them share stored messages")
     func forgetting() {
         var node = Destination()
         let before = node.receive([1, 2, 3]) + node.receive([1, 9, 2])

@@ -30,7 +30,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("the summary of a stored queue lists the deliveries after a given message, and the last one received")
+    @Test("a stored queue's summary lists the deliveries after a given message, and names the last that got PUBREC")
     func tail() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -206,7 +206,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("corruption that the startup check misses is repaired at the first start after it is detected")
+    @Test("database corruption that is first noticed while the node runs is repaired at the next start")
     func corruptUnnoticed() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 2000)
@@ -254,7 +254,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("salvaging drops messages that have no delivery")
+    @Test("repairing a corrupt database drops the messages that are not queued for any session")
     func withoutReceivers() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 2000)

@@ -132,7 +132,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("a slow subscriber's delivery is stored, but those that a fast one has already acknowledged are not")
+    @Test("a delivery to a slow subscriber is stored, but deliveries that a fast subscriber has acknowledged are not")
     func mixed() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "fast"] { driver.receive(for: name) }
@@ -151,7 +151,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 3, position: 3))
     }
 
-    @Test("a peer's QoS 2 message is stored with its stream position, and an earlier position is never written later")
+    @Test("a peer's QoS 2 message is stored together with the peer's stream position, which never moves backwards")
     func exactlyOnce() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")
@@ -184,7 +184,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("a will is deleted in the write that stores its deliveries on all shards")
+    @Test("a published will is deleted in the same storage write that queues it for the subscribers on all shards")
     func will() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 3)) { broker async throws in

@@ -51,7 +51,7 @@ struct StorageBacklogTests {
         #expect(backlog.isEmpty)
     }
 
-    @Test("a transaction that waits for disk space is split only on request, and is confirmed with its last part")
+    @Test("a transaction too large for the free disk space is split only if allowed, and its first part is unconfirmed")
     func splitting() {
         var backlog = StorageBacklog()
         let receipt = JournalEntry.put(.receipt(Stored.Receipt(session: 2, packetID: 1)))

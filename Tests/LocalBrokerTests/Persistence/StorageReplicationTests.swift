@@ -171,7 +171,7 @@ struct StorageReplicationTests {
         #expect(bench.acknowledgements(to: 1) == [true])
     }
 
-    @Test("replicas are complete after a stop, and the last batch number survives restarts")
+    @Test("a broker's replicas are complete after it stops, and its last replication batch number survives restarts")
     func nextBrokers() async throws {
         let storage = MemoryStorage()
         let replication = TestReplication()
@@ -207,7 +207,7 @@ struct StorageReplicationTests {
 
     // MARK: Pages
 
-    @Test("the storage writer reads a replica's pages one at a time, even if nothing is being written")
+    @Test("the storage writer reads the pages that fill a replica one at a time, even if nothing is being written")
     func pages() async throws {
         let replication = TestReplication(pageOf: 2)
         let bench = WriterBench(.always)
@@ -241,7 +241,7 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("a replica fill finishes paging through a table even if rows are constantly appended")
+    @Test("copying a table to a new replica finishes even if rows are constantly appended to the table")
     func growing() async throws {
         let replication = TestReplication(pageOf: 100)
         let bench = WriterBench(.always)
@@ -260,7 +260,7 @@ struct StorageReplicationTests {
     }
 
     @Test(
-        "a replica that is filled from pages and batches equals the storage despite concurrent changes",
+        "a replica that is filled while the primary's storage keeps changing ends up equal to that storage",
         arguments: 1...8
     )
     func filling(seed: UInt64) async throws {

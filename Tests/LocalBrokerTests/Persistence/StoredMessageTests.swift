@@ -131,7 +131,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("after a restart, a QoS 2 message that got PUBREC is released instead of retransmitted")
+    @Test("after a restart, the broker resends PUBREL rather than PUBLISH for a QoS 2 message that got PUBREC")
     func receivedExactlyOnce() async throws {
         let storage = MemoryStorage()
         var identifier: UInt16 = 0
@@ -178,7 +178,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("after a restart, a share group's message goes to another member when the first member's session ends")
+    @Test("a shared subscription's message stored before a restart goes to another member if its member's session ends")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -281,7 +281,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a QoS 2 message is sent once it is stored, and a QoS 1 message immediately")
+    @Test("a persistent subscriber gets a QoS 2 message only after it is stored, but a QoS 1 message immediately")
     func sending() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -321,7 +321,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("PUBCOMP waits until the receipt is deleted from storage")
+    @Test("PUBCOMP is sent only after the record of the received QoS 2 message is deleted from storage")
     func pubComp() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -34,7 +34,7 @@ struct StoredReceiptTests {
 
     private func acknowledgement(_ packetID: UInt16) -> Packet { .ack(Ack(.pubRec, packetID: packetID)) }
 
-    @Test("a QoS 2 message resent after a restart goes again to peers that had not confirmed it, but not to clients")
+    @Test("a QoS 2 message resent after a restart is forwarded to peers that had not confirmed it, but not redelivered")
     func unconfirmed() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -116,7 +116,7 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("a retained QoS 2 message resent after a restart goes to peers as retained only if it is still current")
+    @Test("a retained QoS 2 message resent after a restart is forwarded as retained unless a newer one has replaced it")
     func retained() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -180,7 +180,7 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("a session image omits unconfirmed receipts, so that the destination publishes a resent message")
+    @Test("a migrating session omits the packet identifiers of incoming QoS 2 messages that peers have not confirmed")
     func nextNode() {
         var state = SessionState()
         for id in 1...3 as ClosedRange<UInt16> { _ = state.received.insert(id) }

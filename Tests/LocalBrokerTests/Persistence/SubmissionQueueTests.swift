@@ -22,13 +22,13 @@ struct SubmissionQueueTests {
         submissions.flatMap(\.tickets).map(\.number)
     }
 
-    @Test("a storage submission that is not part of a cross-shard group is passed on at once")
+    @Test("a storage submission that is not part of a cross-shard group goes to the storage writer at once")
     func withoutGroup() {
         var queue = SubmissionQueue(shards: 2)
         #expect(self.numbers(queue.add(self.submission(1), from: 0)) == [1])
     }
 
-    @Test("a group of storage submissions is passed on when its last part arrives")
+    @Test("a cross-shard group of storage submissions goes to the storage writer only when its last part arrives")
     func lastPart() {
         var queue = SubmissionQueue(shards: 3)
         let group = self.group(1, 3)
@@ -132,7 +132,7 @@ struct SubmissionQueueTests {
     }
 
     @Test(
-        "a long chain of overlapping groups costs the same for each storage submission, and is passed on when it ends"
+        "a long chain of overlapping groups of storage submissions is held until complete, and takes linear work"
     )
     func longChain() {
         var queue = SubmissionQueue(shards: 3)

@@ -9,7 +9,7 @@ struct WriteDelayTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
     private let delivered = JournalEntry.delete(.delivery(session: 1, message: 1))
 
-    @Test("the write delay is measured from the first pending change, not from the latest")
+    @Test("the delay before a storage write is measured from the first pending change, not from the latest")
     func due() {
         var delay = WriteDelay(milliseconds: 100)
         let waits = [0, 99, 100].map { delay.admits([self.delivered], now: self.start + .milliseconds($0)) }
@@ -18,7 +18,7 @@ struct WriteDelayTests {
         #expect(delay.admits([self.delivered], now: self.start + .milliseconds(100)) == true)
     }
 
-    @Test("session changes and large or numerous changes are written without delay")
+    @Test("a session change, a large change or a large number of changes is written to storage without delay")
     func atOnce() {
         let large = Stored.Retained(topic: [1], record: Array(repeating: 0, count: WriteDelay.bytesMax), stamp: 1)
         for entries in [

@@ -4,7 +4,7 @@ import Testing
 @testable import LocalBroker
 
 struct WriteRateTests {
-    @Test("the daily write rate reflects only the last 24 hours")
+    @Test("the rate of bytes written to storage per day reflects only the last 24 hours")
     func itFollowsTheLastDay() {
         var rate = WriteRate()
         let daily = (0...72).map { (hour: Int64) in

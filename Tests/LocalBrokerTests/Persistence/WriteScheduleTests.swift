@@ -13,7 +13,7 @@ struct WriteScheduleTests {
         return [StorageSubmission(entries: Array(repeating: entry, count: count), urgency: urgency)]
     }
 
-    @Test("only the first low-priority change sets a write deadline, and the next message's write includes them all")
+    @Test("low-priority storage changes share the deadline of the first, and are written early if a message is stored")
     func lazyChanges() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == self.time(201))
@@ -34,7 +34,7 @@ struct WriteScheduleTests {
         #expect(schedule.take(now: self.time(203)).count == 3)
     }
 
-    @Test("low-priority storage changes are written at once if they reach the count limit or postponing is off")
+    @Test("low-priority storage changes are written at once if too many are pending or postponing writes is disabled")
     func limits() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy, count: WriteDelay.countMax), now: self.time(1)) == .distantPast)
@@ -42,7 +42,7 @@ struct WriteScheduleTests {
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == .distantPast)
     }
 
-    @Test("during a commit window, only an immediate submission wakes the writer early")
+    @Test("while the storage writer waits to batch more changes, only an urgent submission wakes it early")
     func window() {
         var schedule = WriteSchedule()
         for milliseconds in 0...250 as ClosedRange<UInt64> {

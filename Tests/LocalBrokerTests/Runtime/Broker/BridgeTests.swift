@@ -71,7 +71,9 @@ struct BridgeTests {
 
     // MARK: Connection state
 
-    @Test("a bridge reports its state with a retained message and its will")
+    @Test(
+        "a bridge can publish its connection state under $SYS, and its will updates that state if the connection drops"
+    )
     func state() async throws {
         try await TestBroker.run { broker in
             let will = Will(topic: Self.state, payload: Array("0".utf8), qos: .atLeastOnce, retain: true)
@@ -89,7 +91,7 @@ struct BridgeTests {
     }
 
     @Test(
-        "filters under $SYS match a bridge's state as well as the node's statistics",
+        "a wildcard subscription under $SYS receives both a bridge's connection state and the node's statistics",
         arguments: ["$SYS/#", "$SYS/broker/#", "$SYS/+/connection/+/state", "$SYS/broker/connection/+/+"]
     )
     func found(filter: String) async throws {
@@ -108,7 +110,7 @@ struct BridgeTests {
     }
 
     @Test(
-        "a client cannot publish to any $SYS topic except its own bridge state",
+        "a client cannot publish to any $SYS topic except the one for its own bridge connection state",
         arguments: [
             "$SYS", "$SYS/broker/version", "$SYS/broker/connection/other/state", "$SYS/broker/connection/host.plant",
             "$SYS/broker/connection/host.plant/State", "$SYS/broker/connection/host.plant/state/x",
@@ -126,7 +128,7 @@ struct BridgeTests {
         }
     }
 
-    @Test("a bridge's state is exchanged with peers like other retained messages")
+    @Test("a bridge's connection state under $SYS is exchanged with peers like other retained messages")
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("other")

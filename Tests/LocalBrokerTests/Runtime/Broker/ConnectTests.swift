@@ -18,7 +18,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("a client that connects before the broker accepts clients waits and is then served")
+    @Test("a client that connects while the broker is still starting waits, and gets CONNACK once the broker is ready")
     func heldListener() async throws {
         let inner = try await Broker.make(configuration: .test())
         try await inner.bindListeners()
@@ -155,7 +155,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("packets pipelined after CONNECT are processed once the session is ready, even from another shard")
+    @Test("packets sent right after CONNECT are processed after CONNACK, even if the session was on another shard")
     func pipelining() async throws {
         try await TestBroker.run { broker in
             for round in 0..<4 {
@@ -192,7 +192,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("packets split in two at every byte are understood")
+    @Test("packets that arrive in two parts are understood wherever the split falls")
     func splitInTwo() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")

@@ -70,7 +70,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("exceeding the receive maximum with QoS 2 messages is an error in MQTT 5, but loses no message")
+    @Test("an MQTT 5 client that exceeds the broker's receive maximum at QoS 2 is disconnected, but loses no message")
     func receiveMaximum() async throws {
         try await TestBroker.run(.test { $0.receiveMaximum = 2 }) { broker in
             let subscriber = try await broker.connect("s")
@@ -114,7 +114,7 @@ struct HostileClientTests {
     }
 
     @Test(
-        "an acknowledgement of the wrong type closes the connection, and delivery resumes on the next one",
+        "an acknowledgement of the wrong type closes the connection, and delivery resumes when the client reconnects",
         arguments: [
             WrongAcknowledgement(qos: .atLeastOnce, kind: .pubRec),
             WrongAcknowledgement(qos: .atLeastOnce, kind: .pubComp),

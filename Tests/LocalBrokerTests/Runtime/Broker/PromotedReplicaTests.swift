@@ -19,7 +19,7 @@ struct PromotedReplicaTests {
         )
     }
 
-    @Test("a promoted replica's session has an older epoch than a session created elsewhere, despite clock inaccuracy")
+    @Test("a session in a promoted replica counts as older than one created on a node, even if the clocks disagree")
     func epochs() async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(
@@ -71,7 +71,7 @@ struct PromotedReplicaTests {
     }
 
     @Test(
-        "a promoted replica postpones wills while the primary may be alive and publish them itself",
+        "a promoted replica postpones wills for as long as the primary might still be alive to publish them",
         arguments: [0, 300]
     )
     func wills(heldSeconds: UInt32) async throws {

@@ -135,7 +135,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("a client that does not ask for aliases gets none [MQTT-3.1.2-27]")
+    @Test("a client that sets no Topic Alias Maximum is sent no topic aliases [MQTT-3.1.2-27]")
     func noOutboundAlias() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")

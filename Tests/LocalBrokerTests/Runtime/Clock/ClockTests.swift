@@ -46,7 +46,7 @@ struct ClockTests {
         )
     }
 
-    @Test("a stored clock survives a round trip, and malformed settings are rejected")
+    @Test("stored clock readings are decoded to the same values, and malformed ones are rejected")
     func setting() {
         for boot in ["0f0e-1", nil] {
             let stored = StoredClock(Self.reading(boot, uptime: 7, wall: 8), monotonicMilliseconds: 9)
@@ -60,7 +60,7 @@ struct ClockTests {
         #expect(endless.clock(resumingAt: Self.reading("x", uptime: 5, wall: 0)).startMilliseconds == .max)
     }
 
-    @Test("a step of the wall clock is detected, and the clocks are stored after a step and every hour")
+    @Test("a jump of the wall clock is detected, and the clock readings are stored after a jump and every hour")
     func watch() {
         var watch = ClockWatch(wallMilliseconds: 10_000, monotonicMilliseconds: 10_000)
         #expect(watch.look(wallMilliseconds: 11_400, monotonicMilliseconds: 11_000) == .init())
@@ -73,7 +73,7 @@ struct ClockTests {
         #expect(hour == .init(step: nil, isStoringDue: true))
     }
 
-    @Test("shifting a timestamp saturates instead of overflowing or reaching 0")
+    @Test("adding an offset to a timestamp clamps the result between 1 and the maximum instead of overflowing")
     func shifted() {
         #expect(UInt64(1_000).shifted(by: 500) == 1_500)
         #expect(UInt64(1_000).shifted(by: -400) == 600)
@@ -82,7 +82,7 @@ struct ClockTests {
         #expect(UInt64.max.shifted(by: 1) == .max)
     }
 
-    @Test("a timestamp far in the future does not advance the clock for retained messages")
+    @Test("receiving a timestamp far in the future does not advance the clock that orders retained messages")
     func bound() {
         var clock = HybridClock(leadMax: 60_000)
         #expect(clock.observe(HybridTimestamp(milliseconds: 60_000), physicalMilliseconds: 0) == 60_000)

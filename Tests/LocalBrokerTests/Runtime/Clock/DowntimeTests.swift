@@ -25,7 +25,7 @@ struct DowntimeTests {
     }
 
     @Test(
-        "a correction of the system date counts as downtime only on the first day after the start",
+        "a forward correction of the system date counts as downtime only within a day of the broker's start",
         arguments: [false, true]
     )
     func correction(isLate: Bool) {
@@ -36,7 +36,7 @@ struct DowntimeTests {
         #expect(increase.messages == increase.sessions)
     }
 
-    @Test("no downtime is derived from a stored date that was known to be too early")
+    @Test("a restarted broker assumes no downtime if the system date was known to be behind when it last ran")
     func doubtfulDate() {
         let behind = self.last - 30 * self.day
         let stored = [

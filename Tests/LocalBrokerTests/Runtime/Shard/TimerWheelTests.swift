@@ -7,7 +7,7 @@ import Testing
 struct TimerWheelTests {
     private let start = NIODeadline.uptimeNanoseconds(100_300_000_000)
 
-    @Test("a timer due within two seconds fires at most 1/16 s late, together with the others in its slot")
+    @Test("a timer due within two seconds fires at most 1/16 s late, together with other timers due at the same time")
     func near() {
         var wheel = TimerWheel<Int64>()
         for milliseconds in stride(from: Int64(0), to: 2000, by: 7) {

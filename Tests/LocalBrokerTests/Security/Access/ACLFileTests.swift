@@ -23,7 +23,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "the ACL allows a filter fully, partly or not at all, but a shared subscription only fully or not at all",
+        "the ACL can allow part of what an ordinary subscription matches, but a shared subscription is all or nothing",
         arguments: [
             ("plant/a/+", TopicRules.Coverage.full), ("#", .part), ("+/a", .part), ("plant/#", .part),
             ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .full),
@@ -42,7 +42,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "a"))
     }
 
-    @Test("read permits subscribing, write permits publishing, and a rule without either permits both")
+    @Test("an ACL read rule permits subscribing, a write rule permits publishing, and a rule with neither permits both")
     func permissions() throws {
         let rules = try self.rules("topic read r/#\ntopic write w/#\ntopic readwrite b/#\ntopic c/#\n")
         #expect([("r/a"), ("w/a"), ("b/a"), ("c/a")].map { self.publishes(rules, $0) } == [false, true, true, true])
@@ -78,7 +78,7 @@ struct ACLFileTests {
         }
     }
 
-    @Test("a filter is fully covered only if the ACL allows every topic that it matches")
+    @Test("the ACL fully allows a subscription only if it allows every topic that the filter matches")
     func covered() throws {
         let rules = try self.rules("topic read a/+\n")
         #expect(self.subscribes(rules, "a/b"))
@@ -96,7 +96,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "$share/a/b"))
     }
 
-    @Test("a pattern applies to every client, with its user name and client ID substituted")
+    @Test("an ACL pattern applies to every client, with the client's user name and ID substituted")
     func patterns() throws {
         let text = "user alice\npattern write %u/%c/x%c\npattern read all/#\n"
         let rules = try self.rules(text, client: "c1", user: "alice")
@@ -108,7 +108,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "a pattern grants nothing if the substituted name is empty or contains a wildcard or slash",
+        "an ACL pattern grants nothing if the substituted name is empty or contains a wildcard or slash",
         arguments: ["+", "#", "a/b", "a+", "/", ""]
     )
     func reaching(name: String) throws {
@@ -120,7 +120,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "d/\(name)/#"))
     }
 
-    @Test("a client ID that begins with $ gains no access to $SYS through a pattern")
+    @Test("a client ID that begins with $ gains no access to $SYS through an ACL pattern")
     func dollar() throws {
         let rules = try self.rules("pattern %c/#\npattern a/%c\n", client: "$SYS")
         #expect(!self.subscribes(rules, "$SYS/#"))
@@ -167,7 +167,7 @@ struct ACLFileTests {
         #expect(self.subscribes(try self.rules("topic Raum\u{A0}1/#\n"), "Raum\u{A0}1/lamp"))
     }
 
-    @Test("a misspelled permission is reported with its line and the valid permissions")
+    @Test("a misspelled permission in an ACL file is reported with its line and the valid permissions")
     func misspelt() {
         #expect {
             try ACLFile("topic #\ntopic dney secret/#\n")
@@ -176,7 +176,7 @@ struct ACLFileTests {
         }
     }
 
-    @Test("an ACL filter that is named like a permission is accepted after an explicit permission")
+    @Test("the ACL line 'topic write read' grants write permission on the topic named 'read'")
     func permissionAsFilter() throws {
         let rules = try self.rules("topic write read\n")
         #expect(self.publishes(rules, "read"))

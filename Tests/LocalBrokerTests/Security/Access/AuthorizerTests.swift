@@ -70,7 +70,7 @@ struct AuthorizerTests {
         try await TestBroker.run(configuration) { try await body($0, authorizer) }
     }
 
-    @Test("the authorizer allows and denies messages and subscriptions, and responses keep the packet order")
+    @Test("the authorizer's decisions apply to messages and subscriptions, and acknowledgements stay in packet order")
     func decisions() async throws {
         try await self.run { broker, authorizer in
             let client = try await broker.connect("c1")
@@ -191,7 +191,7 @@ struct AuthorizerTests {
     }
 
     @Test(
-        "after a timeout an MQTT 3 publisher is disconnected unacknowledged, and its retransmission is delivered",
+        "if the authorizer times out, an MQTT 3 publisher is disconnected unacknowledged and can resend its message",
         arguments: [QoS.atLeastOnce, .exactlyOnce]
     )
     func timeoutInMQTT3(qos: QoS) async throws {

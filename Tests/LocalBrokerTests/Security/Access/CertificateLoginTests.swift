@@ -58,7 +58,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("a listener that requires client certificates refuses one without a name")
+    @Test("a listener that requires client certificates refuses a certificate that has no name")
     func noName() async throws {
         try await self.run(.required) { certificates, broker in
             let (_, reason) = try await self.response(broker, certificates.sign(nil), .test("a"))
@@ -112,7 +112,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("if one listener requires certificates, the others refuse anonymous clients unless they opt in")
+    @Test("if one listener requires certificates, other listeners refuse anonymous clients unless set to allow them")
     func otherListener() async throws {
         try await TestCertificates.run { certificates in
             for policy in [nil, BrokerConfiguration.AnonymousPolicy.privateAddresses] {

@@ -35,7 +35,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("without access control, a client's information is created on first use")
+    @Test("without access control, a connection's ClientInfo is created only when it is first requested")
     func plain() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.connected(.test("c", .v311, keepAlive: 9))
@@ -49,7 +49,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("a client can still publish and receive after its information has been created")
+    @Test("a client can still publish and receive after its ClientInfo has been created on demand")
     func unchanged() async throws {
         try await TestBroker.run { broker in
             let (client, reader) = (try await broker.connect("c"), try await broker.connect("d"))
@@ -133,7 +133,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("re-authentication creates a new ClientInfo, which keeps the attachment unless it is replaced")
+    @Test("re-authentication creates a new ClientInfo, which keeps the attached value unless a new one is attached")
     func reauthentication() async throws {
         try await TestBroker.run(.test { $0.access.enhancedAuthenticators = [Labels()] }) { broker in
             let connect = Connect.test("c") {

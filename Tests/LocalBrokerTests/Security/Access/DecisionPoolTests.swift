@@ -58,7 +58,7 @@ struct DecisionPoolTests {
         return self.events.all
     }
 
-    @Test("when one address fills the pool of pending access decisions, its newest are evicted for other addresses")
+    @Test("if one address fills the pool of pending access decisions, its newest requests give way to other addresses")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }
@@ -78,7 +78,7 @@ struct DecisionPoolTests {
         #expect(pool.pendingCount == 4)
     }
 
-    @Test("the decision pool limits the number of evicted decisions that ignore their cancellation")
+    @Test("new access requests are refused as busy once too many evicted requests keep running despite cancellation")
     func boundedGivenUp() async throws {
         let pool = DecisionPool(pendingMax: 2, timeout: .hours(1))
         for index in 1...6 {
@@ -136,7 +136,7 @@ struct FairSchedulerTests {
         return task
     }
 
-    @Test("client addresses take turns at expensive work, regardless of how much each has queued")
+    @Test("expensive work such as password hashing runs round-robin by client address, however much each has queued")
     func turns() async throws {
         for name in ["a1", "a2", "a3", "a4"] { _ = try await self.submit(name, one) }
         for name in ["b1", "b2"] { _ = try await self.submit(name, two) }

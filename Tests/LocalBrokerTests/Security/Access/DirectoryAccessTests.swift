@@ -101,7 +101,7 @@ struct DirectoryAccessTests {
     }
 
     @Test(
-        "a revocation disconnects the client, and its cached password stops working",
+        "revoking a directory user's access disconnects its client, and its cached password stops working",
         arguments: [
             DirectoryChange.deleteUser(name: "alice"), .setDisabled(name: "alice", isDisabled: true),
             .password("alice", "new"), .ban(.user, "alice"), .ban(.client, "c"),
@@ -157,7 +157,9 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("the directory's denials, bans and disabled users apply to the name that the authenticator returns")
+    @Test(
+        "the user directory's deny rules, bans and disabled flag apply to the user name that an authenticator returns"
+    )
     func authenticatedName() async throws {
         try await self.run { configuration, _ in
             configuration.access.authenticator = Badge()
@@ -227,7 +229,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a session migrates only between nodes that know of the same deletions of its user", arguments: [-1, 0, 1])
+    @Test("a session migrates only if both nodes agree on when its user was last deleted", arguments: [-1, 0, 1])
     func claimAfterDeletion(difference: Int64) async throws {
         try await self.run { test in
             try await test.change(.deleteUser(name: "alice"), .user("alice"), at: 1000)
@@ -254,7 +256,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a disabled user's session keeps queueing what its roles allow")
+    @Test("a disabled user's session keeps queueing the messages that the user's roles allow it to read")
     func disabledSession() async throws {
         try await self.run { broker in
             let alice = try await broker.user("alice", isPersistent: true)
@@ -269,7 +271,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a retained message is withheld once its publisher has lost the role")
+    @Test("a retained message is not sent to new subscribers once its publisher loses the role that allowed publishing")
     func retainedSource() async throws {
         try await self.run { configuration, _ in
             configuration.access.checksRetainedSource = true
@@ -330,7 +332,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a user whose role has not replicated yet is refused as busy until it arrives, and loses no messages")
+    @Test("a user is refused as busy until the user's new role has replicated to the node, and loses no messages")
     func missingRole() async throws {
         try await self.run { broker in
             let alice = try await broker.user("alice", isPersistent: true)
@@ -356,7 +358,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a promoted replica applies the user deletions and roles known to the node that runs it")
+    @Test("a promoted replica enforces the roles and user deletions in its host node's user directory")
     func promotedReplica() async throws {
         try await self.run { broker in
             try await broker.change(.user("carol"), .deleteUser(name: "carol"), .user("carol"))

@@ -88,7 +88,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a wrong password, an unknown user and a mismatch with CONNECT's user are refused after a full exchange")
+    @Test("SCRAM refuses a wrong password, an unknown user or a user other than CONNECT's only after a full exchange")
     func wrong() async throws {
         try await self.run { broker, _ in
             let cases: [(SCRAMClient, String?)] = [

@@ -52,7 +52,7 @@ struct PasswordHashPoolTests {
         func release(_ count: Int) { for _ in 0..<count { self.gate.signal() } }
     }
 
-    @Test("concurrent hashing uses exactly the configured number of threads, independently of Swift's pool")
+    @Test("password hashing uses exactly the configured number of threads, even more than Swift's thread pool has")
     func bounded() async throws {
         let threads = 40
         let pool = PasswordHashPool(threads: threads)
@@ -107,7 +107,7 @@ struct PasswordHashPoolTests {
         }
     }
 
-    @Test("password hashing in an authenticator is scheduled by the client's address")
+    @Test("an authenticator runs with the client's address as the key for scheduling password hashing fairly")
     func origin() async throws {
         let authenticator = TestAuthenticator()
         let configuration = BrokerConfiguration.test {

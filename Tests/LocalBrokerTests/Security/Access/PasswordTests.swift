@@ -153,7 +153,7 @@ struct PasswordTests {
         #expect(verifier.storedKey == [UInt8](repeating: 0, count: 32))
     }
 
-    @Test("a password file entry with blanks around its name also matches the trimmed name, unless that has an entry")
+    @Test("a user name with surrounding blanks in a password file also matches without them, but an exact entry wins")
     func indented() throws {
         let file = try PasswordFile("  alice :\(self.alice)\n\tbob:\(self.bob)\n # no user: this\n")
         #expect(file.hash(of: "alice") == self.alice)

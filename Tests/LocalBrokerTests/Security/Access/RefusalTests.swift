@@ -43,7 +43,7 @@ struct RefusalTests {
         }
     }
 
-    @Test("a refused MQTT 5 client gets the reason string and server reference")
+    @Test("a refused MQTT 5 client gets the application's reason string and server reference in CONNACK")
     func explanation() async throws {
         let long = String(repeating: "x", count: 65_535)
         try await self.run { broker in

@@ -3,7 +3,7 @@ import Testing
 @testable import LocalBroker
 
 struct RefusedPasswordsTests {
-    @Test("a cached login refusal matches only the same user, password, source and hash, and old entries are evicted")
+    @Test("a cached login refusal applies only to the same user, password, credential source and hash, until evicted")
     func anEntryCoversOneUserPasswordSourceAndHash() {
         let refused = RefusedPasswords(capacity: 2)
         let cases: [(String, String, String?)] = [

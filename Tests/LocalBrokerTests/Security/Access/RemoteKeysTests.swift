@@ -87,7 +87,7 @@ struct RemoteKeysTests {
         return try #require(verifier)
     }
 
-    @Test("unknown JWT keys cause one fetch every ten seconds, and a bounded number of logins wait for it")
+    @Test("unknown JWT key IDs cause at most one key set fetch in ten seconds, and a limited number of logins wait")
     func schedule() {
         var schedule = KeyFetchSchedule(refresh: .seconds(300), waitersMax: 2)
         let start = NIODeadline.uptimeNanoseconds(1)
@@ -152,7 +152,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("until a JWT key set has been fetched, tokens get 'server busy' unless a key file verifies them")
+    @Test("until the remote JWT key set is fetched, a login is refused as busy unless a key file verifies its token")
     func decisions() async throws {
         try await TestFiles.run { files in
             let (local, distant) = (try await JWKSSigner("local"), try await JWKSSigner("distant"))
@@ -167,7 +167,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("a JWT key source is refused if no audience is configured")
+    @Test("configuring a remote JWT key source without an audience is an error")
     func audience() {
         #expect(throws: BrokerError.self) { try self.verifier(JWKSSource(nil), audience: nil) }
     }

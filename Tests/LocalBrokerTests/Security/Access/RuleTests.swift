@@ -95,7 +95,9 @@ struct RuleTests {
         }
     }
 
-    @Test("an anonymous client gets the permissions of the ACL file's patterns and its rules before any section")
+    @Test(
+        "an anonymous client gets the permissions of the ACL file's patterns and of the rules above the first section"
+    )
     func anonymous() async throws {
         try await self.run { broker, _ in
             let client = try await broker.connect("x")
@@ -107,7 +109,7 @@ struct RuleTests {
         }
     }
 
-    @Test("without authentication, a user name grants no permissions")
+    @Test("a client whose user name is not authenticated does not get that user's ACL permissions")
     func unproven() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", Self.rules)
@@ -136,7 +138,7 @@ struct RuleTests {
     }
 
     @Test(
-        "a bridge needs ACL permission to publish its state, but can connect without it",
+        "a bridge needs ACL permission to publish its connection state under $SYS, but not to connect",
         arguments: [
             ("", false), ("pattern write $SYS/broker/connection/%c/state\n", true),
             ("pattern write $SYS/broker/connection/%c/state\npattern deny $SYS/broker/connection/+/state\n", false),

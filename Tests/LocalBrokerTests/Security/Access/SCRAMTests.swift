@@ -46,7 +46,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(Self.final, to: &server)))
     }
 
-    @Test("the SCRAM server accepts a client that assumes it has no channel binding")
+    @Test("the SCRAM server accepts the 'y' flag from a client that supports channel binding but does not use it")
     func channelBindingFlag() {
         var server = self.server()
         let first = self.send("y,,n=user,r=abc", to: &server)

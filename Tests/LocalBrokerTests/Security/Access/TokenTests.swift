@@ -101,7 +101,7 @@ struct TokenTests {
         #expect(self.validate(user.merging(["aud": .string("x"), "iss": .string("y")]) { $1 }) != nil)
     }
 
-    @Test("a token's permissions are read from publ and subs, or from acl, and invalid filters are refused")
+    @Test("a JWT's permissions come from its 'publ' and 'subs' claims or its 'acl' claim, and must be valid filters")
     func grants() {
         func grant(_ claims: [String: JWTClaimValue]) -> AcceptedClient? {
             self.validate(claims.merging(["sub": .string("a")]) { $1 })
@@ -169,7 +169,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a public key is refused as the secret file, since anyone could forge tokens with it")
+    @Test("a JWT secret file that contains a public key is refused, since anyone could forge tokens with that key")
     func publicSecret() async throws {
         try await TestFiles.run { files in
             let key = ES256PrivateKey()
@@ -340,7 +340,7 @@ struct TokenTests {
         }
     }
 
-    @Test("removing a key disconnects only the clients whose tokens it signed")
+    @Test("removing a JWT key disconnects only the clients whose tokens were signed with that key")
     func reload() async throws {
         try await TestFiles.run { files in
             let (first, second) = (ES256PrivateKey(), ES256PrivateKey())

@@ -13,7 +13,7 @@ struct VerifiedPasswordsTests {
         return cache.page(after: &serial, countMax: .max)
     }
 
-    @Test("a cached password verification matches only the same password and the same hashes")
+    @Test("a cached password verification applies only to the same password, while the user's hashes are unchanged")
     func matching() {
         let cache = VerifiedPasswords()
         #expect(!cache.contains([1], for: [self.hash]))
@@ -24,14 +24,16 @@ struct VerifiedPasswordsTests {
         #expect(!cache.contains([1], for: [self.hash, self.newHash]))
     }
 
-    @Test("the cache of verified passwords never accepts a user without hashes")
+    @Test("the cache of verified passwords never accepts a user who has no password hash")
     func lockedUser() {
         let cache = VerifiedPasswords()
         cache.insert([1], for: [])
         #expect(!cache.contains([1], for: []))
     }
 
-    @Test("a node accepts a password that a peer has verified, but announces it only after a local login uses it")
+    @Test(
+        "a node accepts a password that a peer has verified, but shares it with peers only after a local login uses it"
+    )
     func sharing() {
         let (first, second) = (VerifiedPasswords(), VerifiedPasswords())
         first.insert([1], for: [self.hash])
@@ -42,7 +44,7 @@ struct VerifiedPasswordsTests {
         #expect(self.announcements(of: second) == self.announcements(of: first))
     }
 
-    @Test("the cache of verified passwords is bounded, and its pages for peers skip evicted entries")
+    @Test("a full cache of verified passwords evicts its oldest entries, and does not send evicted entries to peers")
     func bounds() {
         let (first, second) = (VerifiedPasswords(capacity: 4), VerifiedPasswords(capacity: 2))
         for password: UInt8 in 0..<6 { first.insert([password], for: [self.hash]) }

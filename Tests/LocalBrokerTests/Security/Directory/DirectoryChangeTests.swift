@@ -63,7 +63,7 @@ import Testing
         try replica.apply(.deleteRole(name: "r"))
     }
 
-    @Test("user names with wildcards, escapes or equivalent Unicode forms stay literal and distinct")
+    @Test("the user directory treats wildcards and escapes in user names literally, and does not normalize Unicode")
     func namesStayText() throws {
         var replica = try Self.sample()
         let names = ["\u{e9}", "e\u{301}", "%C3%A9", "#", "+", "u/x", "%c", "a\n\"<b>"]
@@ -107,7 +107,7 @@ import Testing
         try replica.apply(.addUser(name: "w", user: .init()))
     }
 
-    @Test("an import into the user directory skips existing and deleted names, and refuses a conflicting role")
+    @Test("an import into the user directory skips existing and deleted names, and fails if an existing role differs")
     func anImportSkipsHeldNamesAndNeverGrantsADifferentRole() throws {
         var replica = try Self.sample()
         try replica.apply(.deleteUser(name: "u"))

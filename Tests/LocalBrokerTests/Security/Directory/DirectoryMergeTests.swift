@@ -129,7 +129,7 @@ import Testing
         }
     }
 
-    @Test("editing a directory user changes all its conflicting versions, and the conflict ends when they agree")
+    @Test("an edit to a directory user applies to all its conflicting versions, and the conflict ends once they agree")
     func anEditAppliesToEveryVersionUntilTheyAgree() throws {
         var replica = try Self.sample()
         try replica.concurrently(.setPassword(name: "u", hash: CoreReplica.hash(1)), .grant(name: "u", role: "s"))

@@ -131,7 +131,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("filters that are too deep or exceed the subscription limit are refused individually")
+    @Test("a SUBSCRIBE fails only for the filters that have too many levels or exceed the subscription limit")
     func refusedFilters() async throws {
         try await TestBroker.run(
             .test {
@@ -184,7 +184,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("packets that precede DISCONNECT in the same write get their responses")
+    @Test("packets that arrive together with a following DISCONNECT are answered before the connection closes")
     func acknowledgesBeforeDisconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -195,7 +195,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("a PUBREC with an error ends a delivery")
+    @Test("a PUBREC with an error code ends the QoS 2 delivery without PUBREL, and the next message is sent")
     func refusedByClient() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.receiveMaximum = 1 }

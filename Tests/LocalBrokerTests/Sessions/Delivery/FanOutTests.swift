@@ -39,7 +39,9 @@ struct FanOutTests {
         }
     }
 
-    @Test("the receiver count above which a fan-out is queued drops when a client stops reading, and later recovers")
+    @Test(
+        "after a client stops reading, a shard temporarily lowers the subscriber count above which it queues fan-outs"
+    )
     func atOnce() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)
@@ -69,7 +71,7 @@ struct FanOutTests {
     }
 
     @Test(
-        "a small delivery overtakes a queued fan-out, unless it is from the same publisher or is a will"
+        "a message with few subscribers overtakes a queued fan-out, unless it has the same publisher or is a will"
     )
     func overtaking() async throws {
         try await Self.run { shard, publisher, other in
@@ -86,7 +88,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a fan-out pauses at its deadline and resumes with the next receiver")
+    @Test("a fan-out pauses when its time slice ends, and resumes with the next subscriber")
     func turns() async throws {
         try await Self.run { shard, publisher, _ in
             Self.publish(shard, "many", publisher)
@@ -126,7 +128,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a fan-out batch accepts no more messages once started, full or followed by a callback or another publisher")
+    @Test("a message joins a queued fan-out batch only if the batch is last in the queue, has not started and has room")
     func apart() async throws {
         try await Self.run { shard, publisher, other in
             Self.publish(shard, "many", publisher)
