@@ -54,7 +54,7 @@ struct AtomicFileTests {
     }
 
     @Test(
-        "a file that root replaces keeps its owner, and a new file gets the directory's owner",
+        "an atomic write by root keeps an existing file's owner, and gives a new file the directory's owner",
         .enabled(if: geteuid() == 0, "only root may give files away")
     )
     func owner() async throws {

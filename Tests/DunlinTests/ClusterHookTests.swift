@@ -78,7 +78,7 @@ struct ClusterHookTests {
         }
     }
 
-    @Test("accepted messages arrive in order during migrations, even if hooks throw, hang or lose their client")
+    @Test("messages that a publish hook accepts arrive in order while clients migrate and some hook calls fail or hang")
     func migration() async throws {
         let brokers = Brokers()
         var nodes: [ClusterNode] = []

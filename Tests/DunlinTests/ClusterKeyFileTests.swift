@@ -83,7 +83,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("an unreadable or unwritable key file causes a refusal that names the file but not its folder")
+    @Test("a key change is refused if the key file cannot be read or written, and the error omits the file's folder")
     func unwritable() async throws {
         try await TemporaryDirectory.with { directory in
             let gone = ClusterKeyFile(path: "\(directory)/no")

@@ -97,7 +97,7 @@ struct ClusterNodeTests {
         await first.stop()
     }
 
-    @Test("a node whose start fails on a port in use leaves no sockets open")
+    @Test("a node that fails to start because a port is in use leaves no sockets open")
     func failedStart() async throws {
         let first = try await ClusterNode.start(.test("a"))
         let taken = try #require(first.addresses["gossip"]?.split(separator: ":").last.flatMap { Int($0) })

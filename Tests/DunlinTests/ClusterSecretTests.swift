@@ -14,7 +14,7 @@ struct ClusterSecretTests {
     }
 
     @Test(
-        "the key derived from a cluster secret matches the test vector, with or without a line end",
+        "the key derived from a cluster secret matches the test vector, with or without a trailing newline",
         arguments: ["", "\r\n"]
     )
     func vector(end: String) {

@@ -98,7 +98,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("a node fails to start if a bridge is invalid, or if a bridge that it may run lacks its password file")
+    @Test("a node fails to start if a bridge is invalid, or if the password file of a bridge it may run is missing")
     func invalid() async throws {
         try await Self.withRemote { bridge, _ in
             var wrong = bridge
@@ -118,7 +118,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("one node of a pair runs the bridge, and its partner takes over when it stops")
+    @Test("only one node of a pair runs a bridge, and the other node takes over when the active node stops")
     func handover() async throws {
         try await Self.withRemote { bridge, reader in
             let first = try await Self.start("b", [bridge])

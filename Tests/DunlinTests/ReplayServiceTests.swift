@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Failover replay between nodes")
 struct ReplayServiceTests {
-    @Test("failover replay subscribers that a peer reports during a node's startup are still known afterwards")
+    @Test("a node keeps the failover replay subscribers that a peer reported while the node was still starting")
     func earlyUpdate() async throws {
         var configuration = ClusterNodeConfiguration.test("a")
         configuration.failoverReplayFilters = ["plant/#"]

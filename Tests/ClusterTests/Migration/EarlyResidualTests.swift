@@ -99,7 +99,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("a migration completes without waiting for a newly started node that its source does not list as lagging")
+    @Test("a migration does not wait for a node that started after it began, if the source does not list it as lagging")
     func newPeer() {
         var (core, key) = self.destination(meeting: "y")
         _ = self.mark(&core, key)
@@ -107,7 +107,9 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("after a lagging peer's late marker, a migrated session takes its messages directly and awaits no backlog")
+    @Test(
+        "if a lagging peer's marker arrives after the timeout, the migrated session then accepts that peer's messages"
+    )
     func lateMarker() throws {
         var (core, key) = self.destination()
         _ = core.onMessage(self.residual(key), from: "a", now: self.now)

@@ -103,7 +103,7 @@ struct LaggingPeerTests {
         return (core, key, actions)
     }
 
-    @Test("a claim that waits at a migration's source is told the session's new node when the migration completes")
+    @Test("when a migration completes, the source tells a third node that claims the session where the session now is")
     func reportsLocation() {
         var core = self.core("a", knowing: ["b", "c"])
         let key = ClaimKey(destination: "b", number: 5)
@@ -187,7 +187,9 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a lagging peer's messages wait for its backlog even if its marker reached only the migration's destination")
+    @Test(
+        "a migration's destination pauses a lagging peer and requests its marker again if the source lacks the marker"
+    )
     func earlyMarker() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -211,7 +213,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a lagging peer that has restarted is asked for its marker when the source is ready for it")
+    @Test("a migration's destination requests a marker from a restarted lagging peer once the source is ready")
     func restarted() {
         let x = NodeID(name: "x", epoch: 8)
         var core = self.core("b", knowing: ["a", "c", "x"])
@@ -230,7 +232,9 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migrated session accepts a peer's messages if the peer has restarted without the source knowing")
+    @Test(
+        "a migrated session accepts messages from a peer that the source lists as lagging, if that peer has restarted"
+    )
     func unknownToSource() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onKnown("x", epoch: 8, now: self.now)
@@ -248,7 +252,7 @@ struct LaggingPeerTests {
         #expect(core.onLinkUp("x", now: self.now).contains(.send(markerRequest, to: "x")))
     }
 
-    @Test("a lagging peer's backlog that is sent without a marker completes the migration by itself")
+    @Test("a migration completes without a lagging peer's marker if the source reports that the backlog has no marker")
     func noMarker() {
         var (core, number, _) = self.destination()
         #expect(
@@ -258,7 +262,9 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migrated session accepts a lagging peer's messages after its restart, a timeout or the source's loss")
+    @Test(
+        "a migrated session stops waiting for a backlog if it times out, the lagging peer restarts or the source dies"
+    )
     func givesUp() throws {
         var (core, number, _) = self.destination()
         #expect(core.onKnown("x", epoch: 8, now: self.now) == [.acceptFrom(number, node: "x")])
@@ -291,7 +297,7 @@ struct LaggingPeerTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("a migration's source keeps the routes for a lagging peer, and forwards its backlog when its marker arrives")
+    @Test("a migration's source keeps the session's routes until a lagging peer's marker, then forwards the backlog")
     func handsOff() {
         var (core, key, actions) = self.source()
         #expect(actions.contains(.send(.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer()), to: "b")))
@@ -310,7 +316,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migration's source waits for a returning destination to name the lagging peers, unless it has restarted",
+        "if a migration's destination returns without a restart, the source waits for it to confirm the session",
         arguments: [true, false]
     )
     func destinationIsBack(isSameProcess: Bool) {
@@ -345,7 +351,7 @@ struct LaggingPeerTests {
         #expect(core.onTime(try #require(core.nextDeadline)).contains(.takeBack(key)) == !isSameProcess)
     }
 
-    @Test("if a peer's marker arrives while a migrating session is being encoded, the messages before it are forwarded")
+    @Test("a migration's source forwards a lagging peer's backlog if the marker arrives while the session is encoded")
     func markerWhileCapturing() {
         var core = self.core("a", knowing: ["b", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -369,7 +375,7 @@ struct LaggingPeerTests {
         #expect(core.onMessage(taken, from: "b", now: self.now) == [.leave(key, keepsRoutes: false)])
     }
 
-    @Test("a migration's source sends an empty final backlog if the lagging peer is dead or its routes are gone")
+    @Test("a migration's source sends an empty backlog if the lagging peer is dead or the session's routes are gone")
     func handsOffNothing() {
         var (core, key, _) = self.source()
         #expect(core.onLost("x", now: self.now) == [.takeResidual(key, node: self.x)])
@@ -387,7 +393,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("if a migration's destination fails, the source requests the lagging peer's marker and redirects its backlog")
+    @Test("if a migration's destination dies, the source requests the lagging peer's marker and redirects the backlog")
     func destinationLost() throws {
         var (core, key, _) = self.source()
         #expect(core.onLost("b", now: self.now) == [])
@@ -432,7 +438,7 @@ struct LaggingPeerTests {
         #expect(actions.contains(.send(end, to: "b")) == !isProven)
     }
 
-    @Test("a session that migrates again before its backlog arrives keeps the lagging peer's markers in order")
+    @Test("if a session migrates twice while a peer lags, that peer's second marker is requested only after the first")
     func migratesAgain() {
         var (core, number, _) = self.destination()
         _ = core.onKnown("c", epoch: 7, now: self.now)
@@ -497,7 +503,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migration pauses a lagging peer at most once for an unresponsive source, and never for a dead one")
+    @Test("a lagging peer is paused only once if a migration's source is unresponsive, and not at all if it is dead")
     func waitsOnce() throws {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)
@@ -550,7 +556,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a migration's source applies a peer's marker again when that peer returns after being declared dead")
+    @Test("a migration's source still honors the marker of a peer that was declared dead and has returned")
     func markersAgain() {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(destination: "b", number: 5)
@@ -563,7 +569,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migrated session rejects direct messages from an unknown lagging peer, unless that peer has restarted",
+        "a migrated session awaits the backlog of a lagging peer that its node never met, unless that peer restarted",
         arguments: [7, 8]
     )
     func neverLinked(epoch: UInt64) {

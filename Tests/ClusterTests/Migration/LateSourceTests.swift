@@ -21,7 +21,9 @@ struct LateSourceTests {
         .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer(integer: UInt32(0)))
     }
 
-    @Test("a node that responds after a claim has timed out keeps its session, and the two sessions are then compared")
+    @Test(
+        "if a peer sends a session after the claim timed out, the claimant declines it and checks which copy is newer"
+    )
     func late() throws {
         var (core, number) = self.claiming()
         #expect(core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
@@ -36,7 +38,7 @@ struct LateSourceTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("a timed-out claim is forgotten once the late nodes report no session or are gone")
+    @Test("a timed-out claim is forgotten once every peer that had not responded reports no session or is gone")
     func nothing() throws {
         var (core, number) = self.claiming()
         _ = core.onTime(try #require(core.nextDeadline))
@@ -46,7 +48,7 @@ struct LateSourceTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("a migration continues if its source dies after the subscriptions are installed")
+    @Test("a migration continues if the source dies after the destination has installed the session's subscriptions")
     func sourceDies() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -59,7 +61,9 @@ struct LateSourceTests {
         #expect(last == .finish(number, sources: ["a"], nil))
     }
 
-    @Test("a migration is abandoned if its source dies before the subscriptions are installed")
+    @Test(
+        "a migration is abandoned if the source dies before the destination has installed the session's subscriptions"
+    )
     func sourceDiesEarly() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -88,7 +92,7 @@ struct LateSourceTests {
         #expect(actions.suffix(2) == [.abandon(number, source: "a"), .finish(number, sources: [], .interrupted)])
     }
 
-    @Test("a session claim is interrupted if the source takes the session back before any of it has arrived")
+    @Test("a claim is interrupted if the source cancels the migration before any part of the session has arrived")
     func oneSidedEarly() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -112,7 +116,7 @@ struct LateSourceTests {
     }
 
     @Test(
-        "a client waits for the replica of a node that dies during its claim only if its session was last there",
+        "if a peer dies during a claim, the client waits for its replica only if that peer last had the session",
         arguments: [true, false]
     )
     func replica(existed: Bool) {
@@ -134,7 +138,7 @@ struct LateSourceTests {
         #expect(later.contains(.finish(number, sources: [], nil)) == existed)
     }
 
-    @Test("a session is accepted from a returning node that responds before its link is up again")
+    @Test("a claim accepts the session from a node that was declared dead, even before that node's link is up again")
     func respondsLate() {
         var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onKnown("a", epoch: 7, now: self.now)
@@ -161,7 +165,7 @@ struct LateSourceTests {
         #expect(actions.last == .finish(number, sources: [], .interrupted))
     }
 
-    @Test("a source that receives a claim again restarts the migration")
+    @Test("a migration's source starts the migration again if it receives the same claim twice")
     func repeatsRequest() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
@@ -214,7 +218,7 @@ struct LateSourceTests {
         #expect(core.onLinkUp("b", now: self.now).first == .send(.response(claim: 2, .none, epoch: 1), to: "b"))
     }
 
-    @Test("a migration's destination discards the subscriptions it has received if the source restarts the migration")
+    @Test("if a source restarts a migration, the destination discards the subscriptions from the first attempt")
     func duplicated() {
         var (core, number) = self.claiming()
         let first = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
@@ -222,7 +226,7 @@ struct LateSourceTests {
         #expect(again == [first[0], .abandon(number, source: "a"), first[1]])
     }
 
-    @Test("a retried claim does not disconnect a client that has connected since")
+    @Test("a peer's retried claim is refused if the client has connected to this node since the claim was made")
     func retry() {
         var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onLinkUp("a", now: self.now)

@@ -37,7 +37,7 @@ struct MigrationCoreTests {
     }
 
     @Test(
-        "an incomplete transfer is dropped if this node stops, or if its source was a promoted replica",
+        "an unfinished migration is abandoned if its source is gone and is a promoted replica, or if this node stops",
         arguments: [false, true]
     )
     func stopDuringTransfer(isStopping: Bool) {
@@ -57,7 +57,7 @@ struct MigrationCoreTests {
         #expect(actions == [.abandon(number, source: "b"), .finish(number, sources: [], nil)])
     }
 
-    @Test("a session merge keeps waiting for a slow peer until its timeout, instead of starting again")
+    @Test("a session merge waits for a slow peer until the merge times out, instead of starting again")
     func slowMerge() {
         var (core, number) = self.merging()
         _ = core.onTime(self.now + .seconds(5))
@@ -108,7 +108,7 @@ struct MigrationCoreTests {
     }
 
     @Test(
-        "a session that a peer announces during a claim is compared with the local one only if it is newer",
+        "while a node claims a session, it ignores a peer's announcement of that session unless it has a higher epoch",
         arguments: [7, 9] as [UInt64]
     )
     func announcedDuringClaim(epoch: UInt64) {
@@ -121,7 +121,7 @@ struct MigrationCoreTests {
         #expect(actions == expected)
     }
 
-    @Test("a source that was declared dead during a migration is told of the cancellation when it returns")
+    @Test("if a migration's source is declared dead and then returns, the destination tells it the claim is cancelled")
     func cancelsAbandonedClaims() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
@@ -139,7 +139,7 @@ struct MigrationCoreTests {
         #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .listSessions("b")])
     }
 
-    @Test("when a destination is gone, its queued claims are dropped and the session stays")
+    @Test("when a migration's destination is gone, the source keeps the session and drops that node's queued claims")
     func forgetsClaimsOfAbsentPeers() {
         var core = self.source()
         _ = core.onMessage(self.claim(2, epoch: 9), from: "b", now: self.now)
@@ -163,7 +163,7 @@ struct MigrationCoreTests {
         #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
     }
 
-    @Test("a migration's source takes back an unconfirmed session only after the confirmation timeout")
+    @Test("a migration's source takes a sent session back only when the destination's confirmation has timed out")
     func unconfirmedSession() {
         var core = self.source()
         _ = core.onMessage(.markerRequest(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
@@ -174,7 +174,7 @@ struct MigrationCoreTests {
         #expect(core.onTime(sentAt + core.settings.confirmationTimeout).contains(.takeBack(self.key)))
     }
 
-    @Test("a migration's source that stalls past both of its deadlines sends the session and sets a new deadline")
+    @Test("a migration's source that resumes after a long stall sends the session instead of timing out the migration")
     func longStall() {
         var core = self.source()
         _ = core.onMessage(.markerRequest(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)

@@ -108,7 +108,7 @@ struct MigrationMessageTests {
         #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(hexadecimal: bytes)) }
     }
 
-    @Test("corrupt and random bytes decode to a migration message or to a typed error")
+    @Test("decoding corrupt or random bytes as a migration message either fails cleanly or gives a valid message")
     func fuzz() {
         var generator = SplitMix64(seed: 2)
         for input in 0..<fuzzInputs {

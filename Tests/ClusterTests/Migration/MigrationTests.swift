@@ -92,7 +92,7 @@ struct MigrationTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("a client that keeps migrating under load loses nothing, and gets QoS 2 once and in order")
+    @Test("a client that keeps migrating under load loses no message, and gets QoS 2 messages once and in order")
     func migrations() async throws {
         let nodes = try await self.cluster(3)
         var client = try await nodes[0].connect("s", isClean: false)
@@ -147,7 +147,9 @@ struct MigrationTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("after a partition, two sessions merge into the newer one, and the older connection is closed")
+    @Test(
+        "after a network partition, a client's two sessions merge into the newer one, and the older connection closes"
+    )
     func merges() async throws {
         let nodes = try await self.cluster(2)
         var others: [Member] = []
@@ -178,7 +180,7 @@ struct MigrationTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("a session that a busy node did not claim in time is offered again")
+    @Test("a node that hands over its sessions offers a session again if a busy peer did not claim it in time")
     func offersAgain() async throws {
         let nodes = try await self.cluster(2)
         let client = try await nodes[0].connect("s", isClean: false)
@@ -235,7 +237,7 @@ struct MigrationTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("a client whose session was on a dead node gets a new session")
+    @Test("a client gets a new session if its previous node has died without a replica")
     func holderDead() async throws {
         let nodes = try await self.cluster(2)
         let first = try await nodes[0].connect("s", isClean: false)

@@ -87,7 +87,7 @@ struct OfferTests {
         #expect(!next.contains(.offersOver))
     }
 
-    @Test("a node offers fewer sessions to its peers at a time while connecting clients claim theirs")
+    @Test("a stopping node offers fewer sessions at a time while reconnecting clients are claiming their sessions")
     func clientsFirst() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(200), to: ["b"], now: self.now)
@@ -101,7 +101,7 @@ struct OfferTests {
         #expect(core.offers?.open.count == 64)
     }
 
-    @Test("a node keeps offering its sessions at full speed while peers claim sessions that it does not have")
+    @Test("claims for sessions that a stopping node does not have do not slow down its session offers")
     func otherClients() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(100), to: ["b"], now: self.now)
@@ -110,7 +110,7 @@ struct OfferTests {
     }
 
     @Test(
-        "a session that its client has claimed or discarded is not offered, unless the claim was unauthorized",
+        "a stopping node does not offer a session that an authorized client has already claimed or discarded",
         arguments: [MigrationCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer()), .none, .notAuthorized]
     )
     func withdrawn(fenced: MigrationCore.Fenced) {
@@ -121,7 +121,7 @@ struct OfferTests {
         #expect(self.offered(actions)["b"] == (fenced == .notAuthorized ? ["s64", "s65"] : ["s65"]))
     }
 
-    @Test("only the first claim for a session that was handed over is told which node now has the session")
+    @Test("after handing a session over, a node reports the session's new location only to the first claim for it")
     func handedOff() {
         var core = self.core(linked: ["b", "c"])
         _ = core.onKnown("c", epoch: 7, now: self.now)
@@ -161,14 +161,14 @@ struct OfferTests {
         #expect(actions.contains(.finish(claim.number, sources: [], .interrupted)))
     }
 
-    @Test("a session that is already migrating is not offered")
+    @Test("a stopping node does not offer its peers a session that is already migrating")
     func leaving() {
         var core = self.core(linked: ["b"])
         _ = self.send("s0", number: 1, to: "b", from: &core)
         #expect(self.offered(core.offer(self.sessions(2), to: ["b"], now: self.now)) == ["b": ["s1"]])
     }
 
-    @Test("a node stops offering its sessions to peers once all of them have migrated")
+    @Test("a stopping node finishes its handover once every offered session has migrated")
     func ends() {
         var core = self.core(linked: ["b"])
         #expect(core.offer([], to: ["b"], now: self.now) == [.offersOver])
@@ -178,7 +178,7 @@ struct OfferTests {
         #expect(core.nextDeadline == nil)
     }
 
-    @Test("session offers end in a bounded time if no peer is linked or none claims the sessions")
+    @Test("a stopping node gives up offering its sessions if no peer is linked, or if no peer claims them in time")
     func stays() throws {
         var core = self.core(linked: ["b"])
         #expect(core.offer(self.sessions(2), to: ["c"], now: self.now) == [.offersOver])
@@ -191,7 +191,7 @@ struct OfferTests {
         #expect(over)
     }
 
-    @Test("a peer that claims its sessions slowly, one after the other, gets them all")
+    @Test("a stopping node keeps its session offers open for a slow peer as long as that peer keeps claiming sessions")
     func slow() {
         var core = self.core(linked: ["b", "c"])
         let offered = self.offered(core.offer(self.sessions(10), to: ["b", "c"], now: self.now))
@@ -213,7 +213,7 @@ struct OfferTests {
         #expect(core.offers?.open.values.allSatisfy { $0.peer == "b" } == true)
     }
 
-    @Test("sessions that were offered to a peer that is gone are offered to another")
+    @Test("if a peer is gone, a stopping node offers the sessions that were meant for it to another peer")
     func again() {
         var core = self.core(linked: ["b", "c"])
         let first = self.offered(core.offer(self.sessions(4), to: ["b", "c"], now: self.now))

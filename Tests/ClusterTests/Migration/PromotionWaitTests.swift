@@ -38,7 +38,7 @@ struct PromotionWaitTests {
     }
 
     @Test(
-        "a claim made just after the primary and its replica node were declared dead reaches the returning primary"
+        "a claim made while the primary and its replica node are declared dead is sent to the primary when it returns"
     )
     func shortBreak() {
         var core = self.partitioned()
@@ -50,7 +50,7 @@ struct PromotionWaitTests {
         )
     }
 
-    @Test("a claim that waits for a node's replica still has a deadline after the link to that node returns")
+    @Test("a claim that waits for a primary's replica still times out if the primary reconnects but never responds")
     func lateLink() {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
@@ -102,7 +102,7 @@ struct PromotionWaitTests {
         #expect(afterwards != during)
     }
 
-    @Test("a claim restarts if the promoted replica has handed the session to a node that had responded")
+    @Test("a claim restarts if the promoted replica has handed the session to a node that had reported not having it")
     func handedOffMeanwhile() {
         var core = self.core()
         _ = core.onPeerAbsent("a", now: self.now)
@@ -115,7 +115,7 @@ struct PromotionWaitTests {
         #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, sources: [], .interrupted))
     }
 
-    @Test("a client of a dead primary waits for an unresponsive node, which may hold the replica")
+    @Test("a client whose primary is dead waits for an unresponsive peer, because that peer may hold the replica")
     func unresponsiveReplicaNode() {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
@@ -126,7 +126,7 @@ struct PromotionWaitTests {
         #expect(self.finishes(core.onTime(self.now + core.settings.promotedReplicaTimeout), number))
     }
 
-    @Test("a client does not wait for a dead node whose promoted replica has already ended")
+    @Test("a client does not wait for a dead node's promoted replica if that replica has already stopped")
     func failedOver() {
         var core = self.partitioned()
         _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
@@ -146,7 +146,7 @@ struct PromotionWaitTests {
         #expect(self.finishes(late.actions, late.number))
     }
 
-    @Test("a client of a dead node waits for the promoted replica, which gets the claim once it is linked")
+    @Test("a claim for a dead node's session waits for the promoted replica, and is sent to it once it is linked")
     func waits() {
         var core = self.core()
         let number = self.connect(&core)
@@ -168,7 +168,7 @@ struct PromotionWaitTests {
         )
     }
 
-    @Test("a client that connects to the replica node also waits for the promoted replica")
+    @Test("a client that connects to its primary's replica node waits for the replica there to be promoted")
     func local() {
         var core = MigrationCore(name: "b", epoch: 0)
         let number = self.connect(&core, replicas: [self.primary])
@@ -224,7 +224,7 @@ struct PromotionWaitTests {
         #expect((abandoned ?? 0) < (installed ?? 0))
     }
 
-    @Test("a client does not wait for a replica of the node that it has connected to")
+    @Test("a claim does not wait for a replica's promotion if the claiming node is itself that replica's primary")
     func own() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)

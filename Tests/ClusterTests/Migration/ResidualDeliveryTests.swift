@@ -48,7 +48,7 @@ struct ResidualDeliveryTests {
     }
 
     @Test(
-        "a migration's destination acts on installed routes once, and only after all subscriptions have arrived",
+        "a migration's destination ignores a premature or repeated report that the subscriptions are installed",
         arguments: [false, true]
     )
     func staleInstallation(isComplete: Bool) {
@@ -59,7 +59,10 @@ struct ResidualDeliveryTests {
         #expect(second.isEmpty)
     }
 
-    @Test("a session is reported as moved only once its backlog has arrived", arguments: [false, true])
+    @Test(
+        "a destination records a session as recently migrated only once the lagging peer's backlog has arrived",
+        arguments: [false, true]
+    )
     func migrated(arrives: Bool) {
         var (core, number) = self.destination(hasAllSubscriptions: true)
         let key = ClaimKey(destination: "b", number: number)

@@ -19,7 +19,7 @@ struct RetryQueueTests {
         }
     }
 
-    @Test("a retry that keeps failing runs once a second, however often it was added, and does not delay a new one")
+    @Test("a retry queue slows a step that keeps failing to one attempt a second, without delaying a new step")
     func backoff() {
         let loop = EmbeddedEventLoop()
         let queue = RetryQueue<String>(loop: loop, pause: .milliseconds(10), stepsPerRound: 8)

@@ -56,7 +56,7 @@ struct UnresponsiveHolderTests {
         return number
     }
 
-    @Test("a claim waits for a stalled node to send the session, and the stall is reported once")
+    @Test("a claim waits for an unresponsive node that last had the session, and the wait is logged only once")
     func stalls() {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
@@ -79,7 +79,7 @@ struct UnresponsiveHolderTests {
         }
     }
 
-    @Test("a client that was never on the stalled node, or that starts clean, does not wait for it")
+    @Test("a client does not wait for an unresponsive node if it was never connected there or requests a clean start")
     func others() {
         var core = self.node()
         let unrelated = self.connect("t", to: &core, at: self.start)
@@ -97,7 +97,7 @@ struct UnresponsiveHolderTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("all clients share one timeout for a node that never responds and is not declared dead")
+    @Test("the wait for an unresponsive node that is not declared dead ends at the same deadline for all clients")
     func neverDies() {
         var core = self.node()
         let first = self.connect(to: &core, at: self.start)
@@ -120,7 +120,7 @@ struct UnresponsiveHolderTests {
         #expect(core.onTime(end + .seconds(4)) == [.noteUnresponsive(of: "a", isOver: false)])
     }
 
-    @Test("a claim is also sent to a live node without a link if that node may have the session")
+    @Test("a claim is sent to a live node whose link is down only if that node may have the session")
     func unlinked() {
         var core = self.node()
         core.onLinkDown("a", now: self.start)
@@ -156,7 +156,7 @@ struct UnresponsiveHolderTests {
         #expect(core.claims[number]?.hasAllResponses == true)
     }
 
-    @Test("the new location of a session that was handed over is announced to the other nodes")
+    @Test("a node that receives a session in a handover announces to the other nodes that it now has the session")
     func offered() {
         var core = self.node()
         let (number, actions) = core.onMerge(
@@ -191,7 +191,7 @@ struct UnresponsiveHolderTests {
         )
     }
 
-    @Test("when a peer lists its clients, the location table forgets that peer for every client that is not listed")
+    @Test("when a peer lists its clients, the client location table stops placing any other client at that peer")
     func census() throws {
         var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }
@@ -214,7 +214,7 @@ struct UnresponsiveHolderTests {
         #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(bytes: [41, 1])) }
     }
 
-    @Test("the location table keeps a client's last two nodes, whatever the order of reports, and is bounded")
+    @Test("the client location table is bounded, and keeps a client's last two nodes even if reports are out of order")
     func locationTable() {
         var locationTable = ClientLocationTable(countMin: 100)
         locationTable.note("s", at: "a", epoch: 1)

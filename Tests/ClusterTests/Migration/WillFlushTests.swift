@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Flushing wills and announcing connections")
 struct WillFlushTests {
-    @Test("a will flush completes when every peer has responded or is gone")
+    @Test("a request that peers confirm receipt of a will completes when every peer has responded or is gone")
     func completes() {
         var core = WillFlushCore()
         let first = core.begin(peers: ["b", "c"]).number
@@ -19,7 +19,7 @@ struct WillFlushTests {
         #expect(released == [second])
     }
 
-    @Test("a will flush does not wait for a peer that missed a deadline, until that peer responds again")
+    @Test("a node stops waiting for a peer to confirm wills after one timeout, until that peer responds again")
     func overdue() {
         var core = WillFlushCore()
         let missed = core.begin(peers: ["b"]).number
@@ -40,7 +40,7 @@ struct WillFlushTests {
         }
     }
 
-    @Test("the hello response carries the position at which connection announcements resume")
+    @Test("the serial number at which connection announcements resume survives encoding in a link's hello response")
     func resumes() throws {
         let response = LinkHelloResponse(decision: .accepted, version: 4, name: "a", epoch: 1, connectionSerial: 9)
         let frame = LinkFrame.helloResponse(response)

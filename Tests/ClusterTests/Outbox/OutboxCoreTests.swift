@@ -7,7 +7,7 @@ import Testing
 struct OutboxCoreTests {
     private let member = NodeID(name: "b 2", epoch: 7)
 
-    @Test("an outbox segment that the peer confirms over its link needs no redirection")
+    @Test("an outbox segment is finished without being redirected once its peer has confirmed all of its messages")
     func confirmation() {
         var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
         progress.onConfirmed(through: 4)
@@ -29,7 +29,9 @@ struct OutboxCoreTests {
         }
     }
 
-    @Test("share group messages that a promoted replica could not assign stay in the outbox until it has ended")
+    @Test(
+        "share group messages that could not be reassigned stay in the outbox, and are retried after a promotion ends"
+    )
     func unassignedJobs() {
         var progress = SegmentProgress(label: "reassign 0 ")
         #expect(progress.hasOnlyUnassignedJobs && !SegmentProgress(label: "reassign 0 b").hasOnlyUnassignedJobs)
@@ -52,7 +54,7 @@ struct OutboxCoreTests {
         #expect(SegmentProgress(label: "?").member.epoch == Redirection.everySession)
     }
 
-    @Test("the member roster waits for a departed member only if it had persistent subscriptions")
+    @Test("the outbox's member roster still waits for a member that has left only if it had persistent subscriptions")
     func roster() {
         var roster = MemberRoster()
         roster.onLinked(self.member)
@@ -68,7 +70,7 @@ struct OutboxCoreTests {
         #expect(MemberRoster(text: "9 1 x\n1 8 b 2\n1") == roster)
     }
 
-    @Test("the member roster stays bounded as hosts are replaced, and keeps the members that are still awaited")
+    @Test("the outbox's member roster stays bounded as hosts are replaced, and keeps members that may have sessions")
     func bound() {
         var roster = MemberRoster()
         roster.onLinked(self.member)

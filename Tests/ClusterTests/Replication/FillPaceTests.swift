@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Pacing of replica fills")
 struct FillPaceTests {
-    @Test("the page size of a replica fill follows the bandwidth, even with a long round trip")
+    @Test("the page size for filling a replica adapts to the link's bandwidth, even if the round-trip time is long")
     func bandwidth() {
         var pace = FillPace()
         var sizes: [Int] = []

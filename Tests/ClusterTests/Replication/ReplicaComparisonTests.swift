@@ -51,7 +51,7 @@ struct ReplicaComparisonTests {
         instructions.compactMap { if case .read(let read) = $0 { read } else { nil } }
     }
 
-    @Test("a replica comparison sends the keys of one page a second, and pauses after each pass through the tables")
+    @Test("a replica comparison sends one page of keys per second, and pauses after each pass through the tables")
     func pace() throws {
         var sender = try Self.sender()
         #expect(Self.read(sender.onTime(Self.at(999))) == [])
@@ -145,7 +145,7 @@ struct ReplicaComparisonTests {
         #expect(try receiver.onMessage(message) == .response(.none(.missingBatch)))
     }
 
-    @Test("a difference in a replica comparison invalidates the replica, unless it concerns an earlier generation")
+    @Test("a difference from the primary invalidates a replica, unless it was found in an earlier replica generation")
     func difference() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         var earlier = try Self.page([])
@@ -157,7 +157,7 @@ struct ReplicaComparisonTests {
         #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
     }
 
-    @Test("a replica comparison without a start key, or with anything but keys of its table, is rejected")
+    @Test("a page of a replica comparison is rejected if it lacks its start key or has anything but its table's keys")
     func malformed() {
         let comparison = ReplicationMessage.Comparison(table: .receipts, isFirst: false, isLast: true)
         for changes in [[], [.put(Self.receipt(1))], [.delete(.session(1))]] as [[StorageChange]] {
@@ -243,7 +243,7 @@ struct ReplicaComparisonTests {
         }
     }
 
-    @Test("a replica comparison is skipped if the replica is at another epoch or position")
+    @Test("a replica node skips a comparison that refers to a different boot epoch or batch than its replica")
     func otherPosition() async throws {
         try await self.withStore { store in
             var page = try Self.page([], isLast: true)

@@ -22,7 +22,7 @@ struct ReplicaPlacementTests {
         return choice.chosen
     }
 
-    @Test("a primary places replicas on its successors in a fixed cycle, whatever the order of the member list")
+    @Test("a primary chooses the members that follow it in a fixed ring as replica nodes, however they are listed")
     func circle() {
         let circle = ["a"] + Self.ranking("a")
         #expect(Set(circle) == Set(Self.names))
@@ -33,7 +33,7 @@ struct ReplicaPlacementTests {
         }
     }
 
-    @Test("a member that refused replicas while stopping is chosen as soon as it has restarted")
+    @Test("a member that refused a replica while stopping is chosen as a replica node again as soon as it restarts")
     func quickRestart() {
         var (choice, partner) = (ReplicaPlacement(primary: Member(name: "a"), count: 1), Member(name: "b"))
         choice.onMembers([partner], now: Self.start)
@@ -77,7 +77,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("a primary switches to a better replica node after 30 seconds, and replaces a missing one at once")
+    @Test("a primary switches to a preferred replica node after 30 seconds, but replaces a lost replica node at once")
     func better() {
         let ranking = Self.ranking("a")
         let worse = [Member(name: ranking[1])]
@@ -108,7 +108,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a member that refuses a replica is asked again soon, but with backoff if it refuses after a long transfer",
+        "a primary asks a member that refused a replica again soon, but backs off if a long transfer was wasted",
         arguments: [
             (false, 5_000, [2, 2, 2]), (true, 5_000, [1, 2, 4, 8, 16, 30, 30]), (true, 500, [1, 2, 4, 5, 5]),
             (true, 10, [1, 2, 2]),
@@ -160,7 +160,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("a primary reports another zone as unused while its node is unresponsive, and uses it again on its return")
+    @Test("a primary reports too few replica zones while another zone's node is unresponsive, until that node returns")
     func zoneReturns() {
         let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
         var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 1)
@@ -173,7 +173,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["far"] && !choice.couldSpanMoreZones(than: ["near", "far"]))
     }
 
-    @Test("several replica nodes are placed in different zones")
+    @Test("a primary with two replicas places them in two different zones, neither of which is its own")
     func spread() {
         var choice = ReplicaPlacement(primary: .init(name: "owner", zone: "a"), count: 2)
         let members = ["a1", "b1", "b2", "b3", "b4", "b5", "b6", "c1"].map {
@@ -184,7 +184,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a node with a data directory starts automatic replication only when another member has one"
+        "a node with a data directory starts automatic replication only when another member also has a data directory"
     )
     func automatic() {
         let placement = ReplicaPlacement(primary: .init(name: "primary"), count: 1)
@@ -197,7 +197,11 @@ struct ReplicaPlacementTests {
         )
     }
 
-    @Test("zones of equal size give every node the same number of replicas", arguments: 1...4, 1...3)
+    @Test(
+        "if all zones have the same number of nodes, every node holds the same number of replicas",
+        arguments: 1...4,
+        1...3
+    )
     func balancedZones(zones: Int, replicas: Int) {
         let all = (0..<4 * zones).map { Member(name: "node\($0)", zone: "zone\($0 % zones)") }
         var held: [String: Int] = [:]

@@ -71,7 +71,7 @@ struct ReplicaReceiverTests {
     }
 
     @Test(
-        "a missing batch or page invalidates the replica until the primary starts a new one",
+        "a replica node that misses a batch or page ignores further batches until the primary starts a new replica",
         arguments: [
             message(7), message(5, page: .init(number: 3)), message(6, page: .init(number: 2)),
         ]
@@ -100,7 +100,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onConnected(epoch: 1, shortage: refusal) == .none(refusal))
     }
 
-    @Test("a batch that cannot be stored invalidates the replica, and later ones are not confirmed")
+    @Test("if a replica node cannot store a batch, it invalidates the replica and confirms no later batches")
     func failure() throws {
         var receiver = Self.following
         _ = try receiver.onMessage(Self.message(6))
@@ -109,7 +109,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onApplied(Self.batch(7, 1)) == nil)
     }
 
-    @Test("a replica node applies a batch in several frames only when all of them have arrived")
+    @Test("a replica node applies a batch that spans several frames only when all of the frames have arrived")
     func parts() throws {
         var receiver = Self.following
         var changes = Self.message(6).changes
@@ -135,7 +135,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
     }
 
-    @Test("a replica from another boot epoch of the primary is not continued")
+    @Test("a replica node starts a new replica if the primary reconnects with a different boot epoch")
     func otherEpoch() throws {
         var receiver = Self.following
         #expect(receiver.onConnected(epoch: 2) == .none(.noReplica))

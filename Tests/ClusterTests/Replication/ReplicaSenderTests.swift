@@ -45,7 +45,7 @@ struct ReplicaSenderTests {
         return sender
     }
 
-    @Test("a replica is filled one confirmed page at a time, with batches between the pages")
+    @Test("a primary fills a replica one page at a time, awaiting each confirmation, and sends new batches meanwhile")
     func filling() throws {
         var sender = Self.sender()
         #expect(sender.onStored(batch: 5, changes: ByteBuffer(string: "x"), now: Self.start) == [])
@@ -100,14 +100,14 @@ struct ReplicaSenderTests {
         #expect(cursor.next == StorageRead(table: .messages, after: .message(1), limit: 2))
     }
 
-    @Test("a replica fill moves on to the next table after a last page that still has rows")
+    @Test("a replica fill continues with the next table after a table's last page, even if that page is not empty")
     func lastPage() {
         var cursor = ReplicaCursor(limitMax: 1_000)
         cursor.onRead(ReplicaPage([.setting(Stored.Setting(name: "link/n", value: "1"))], isLast: true))
         #expect(cursor.next == StorageRead(table: .sessions, after: nil, limit: 100))
     }
 
-    @Test("the pages of a replica fill grow with the bytes written between them, so that the fill catches up")
+    @Test("a replica fill uses larger pages while the primary is writing heavily, so that the fill catches up")
     func fastWriting() {
         let record = Array(repeating: 0 as UInt8, count: 1 << 10)
         var cursor = ReplicaCursor(limitMax: 1_000)
@@ -118,7 +118,7 @@ struct ReplicaSenderTests {
         #expect(cursor.next.map { 7_000...8_192 ~= $0.limit } == true)
     }
 
-    @Test("after a reconnect, only the batches that the replica lacks are sent again")
+    @Test("after reconnecting to its replica node, a primary resends only the batches that the replica lacks")
     func resuming() throws {
         var sender = try Self.inSync()
         for number in 5...7 as ClosedRange<UInt64> {
@@ -135,7 +135,7 @@ struct ReplicaSenderTests {
     }
 
     @Test(
-        "a replica that lacks a batch that is no longer buffered is abandoned",
+        "a primary abandons a replica that needs a batch that the primary no longer has in its buffer",
         arguments: [
             ReplicationResponse.replicated(ReplicaPosition(generation: 3, batch: 4, page: 2)), .none(.noReplica),
             .replicated(ReplicaPosition(generation: 2, batch: 9, page: 2)),
@@ -221,7 +221,7 @@ struct ReplicaSenderTests {
         #expect(try sender.onResponse(.none(.memoryShort), now: Self.start) == [.givenUp(.refused(.memoryShort))])
     }
 
-    @Test("a primary treats a replica's confirmation of a batch that it never sent as an error")
+    @Test("a primary treats it as an error if a replica node confirms a batch that was never sent")
     func impossible() throws {
         var sender = try Self.inSync()
         #expect(throws: LinkError.self) { try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.start) }

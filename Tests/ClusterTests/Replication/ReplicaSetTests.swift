@@ -50,7 +50,7 @@ struct ReplicaSetTests {
         )
     }
 
-    @Test("a draining replica node stays in use until the replica on its replacement is in sync")
+    @Test("a primary keeps using a draining replica node until the replica on the replacement node is in sync")
     func replacement() throws {
         var test = self
         let now = Self.start
@@ -101,7 +101,7 @@ struct ReplicaSetTests {
         #expect(test.replicaNodes.onMembers([member], now: now) == [])
     }
 
-    @Test("a primary that requires a replica holds its batches until the next one is in sync")
+    @Test("if a primary that requires a replica loses it, acknowledgements wait until a new replica is in sync")
     func waitingAlone() throws {
         var test = self
         let now = Self.start

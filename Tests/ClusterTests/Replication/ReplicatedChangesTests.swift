@@ -9,7 +9,7 @@ import Testing
 
 @Suite("Encoding of replicated changes")
 struct ReplicatedChangesTests {
-    @Test("all replicated changes survive a round trip")
+    @Test("every kind of replicated storage change survives encoding and decoding")
     func roundTrips() throws {
         var random = RandomChanges(seed: 1)
         for _ in 0..<1_000 {
@@ -23,7 +23,7 @@ struct ReplicatedChangesTests {
         #expect(try ReplicatedChanges.decode(ReplicatedChanges.encode(extremes)) == extremes)
     }
 
-    @Test("the mark of a provisional session is replicated")
+    @Test("the stored setting that marks a session as provisional is replicated")
     func provisionalMark() throws {
         let changes: [StorageChange] = [
             .put(.setting(Stored.Setting(name: "provisional/7", value: "1 2"))), .delete(.setting("provisional/7")),
@@ -43,7 +43,7 @@ struct ReplicatedChangesTests {
         #expect(ReplicatedChanges.encode(changes).readableBytes == 0)
     }
 
-    @Test("corrupt bytes decode to replicated changes or to a typed error")
+    @Test("decoding corrupt bytes as replicated changes either gives valid changes or reports malformed input")
     func fuzz() {
         var random = RandomChanges(seed: 2)
         for _ in 0..<fuzzInputs {
@@ -83,7 +83,7 @@ struct ReplicatedChangesTests {
         }
     }
 
-    @Test("replicating a telemetry message and its deletion costs at most 50 bytes more than its record")
+    @Test("replicating the storage and deletion of a small message adds at most 50 bytes to the message's own size")
     func size() throws {
         var telemetry = Telemetry(publishers: 1)
         var record = ByteBuffer()
@@ -130,7 +130,7 @@ struct ReplicatedChangesTests {
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 20, body: ByteBuffer(hexadecimal: body)) }
     }
 
-    @Test("an unknown reason for refusing a replica, as from a later release, is decoded as a general refusal")
+    @Test("an unknown reason code for refusing a replica is decoded as a general refusal")
     func laterReason() throws {
         let frame = try LinkFrameDecoder.decode(type: 21, body: ByteBuffer(bytes: [0, 99]))
         #expect(frame == .replicated(.none(.unwilling)))

@@ -135,7 +135,7 @@ struct ReplicationTests {
     }
 
     @Test(
-        "a replica can no longer be promoted once its node learns that another node has replaced it",
+        "a replica can no longer be promoted once its node learns that the primary now replicates to another node",
         arguments: [true, false]
     )
     func formerReplicaNode(isConnected: Bool) async throws {
@@ -190,7 +190,7 @@ struct ReplicationTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("no new replica of a primary is started while the current one is being detached for promotion")
+    @Test("a replica node refuses to start a new replica of a primary while it detaches the current replica")
     func detached() async throws {
         let log = LogLines(level: .debug)
         let nodes = try await self.start(["a", "b"], log: log)
@@ -229,7 +229,7 @@ struct ReplicationTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a primary continues alone, and logs that once, if its replica does not respond for two seconds")
+    @Test("if its replica node is unresponsive for two seconds, a primary acknowledges without it and logs this once")
     func unresponsiveReplicaNode() async throws {
         let log = LogLines()
         let nodes = try await self.start(["a", "b"], log: log)
@@ -266,7 +266,7 @@ struct ReplicationTests {
         for keeper in [nodes[0], other] { await keeper.node.stop() }
     }
 
-    @Test("a member without space refuses and deletes the replica, and the primary chooses another member")
+    @Test("a replica node that runs out of memory deletes the replica, and the primary chooses another member")
     func noSpace() async throws {
         let nodes = try await self.start(["a", "b", "c"])
         let first = try #require(await nodes[0].replicaNodes().first)
@@ -332,7 +332,7 @@ struct ReplicationTests {
         try await node.stop()
     }
 
-    @Test("a node without replication is not chosen for replicas, and reports and advertises none")
+    @Test("a node with replication disabled is not chosen as a replica node, and has no replica status or gossip tags")
     func off() async throws {
         let a = try await TestNode.start("a", storage: .custom(MemoryStorage()), replicas: .init(count: 1))
         let b = try await TestNode.start("b", seed: a, storage: .custom(MemoryStorage()))

@@ -46,7 +46,7 @@ struct LinkRequestTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("after one timeout, requests wait only briefly for an unresponsive node until it responds again")
+    @Test("after a link request to a peer times out, later requests wait only briefly until that peer responds again")
     func unresponsive() async throws {
         let nodes = try await self.pair()
         let unresponsive = [PeerResponse(name: "b", outcome: .unresponsive)]
@@ -59,7 +59,7 @@ struct LinkRequestTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("a request does not wait for a node without a link")
+    @Test("a request to all peers reports a peer whose link is down as unlinked, instead of waiting for it")
     func unsupported() async throws {
         let nodes = try await self.pair()
         try await nodes[1].stop()
@@ -68,7 +68,7 @@ struct LinkRequestTests {
         try await nodes[0].stop()
     }
 
-    @Test("a pending request completes without a response when the links stop")
+    @Test("a pending request to a peer ends without a response when the requesting node stops its links")
     func stop() async throws {
         let nodes = try await self.pair()
         async let responses = self.send(nodes[0], within: .hours(1))

@@ -8,7 +8,7 @@ import Testing
 struct TableBarrierTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("waits for subscription table changes end in order, once every peer has acknowledged the change")
+    @Test("callers that wait for peers to acknowledge subscription table changes are released in the changes' order")
     func acknowledged() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 1, deadline: self.start + .milliseconds(100))
@@ -19,7 +19,7 @@ struct TableBarrierTests {
         #expect(barrier.isEmpty)
     }
 
-    @Test("a wait for a subscription table change ends at its deadline if a peer does not respond")
+    @Test("the wait for peers to acknowledge a subscription table change ends at its deadline if one does not respond")
     func deadline() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 9, deadline: self.start + .milliseconds(100))
@@ -30,7 +30,7 @@ struct TableBarrierTests {
         #expect(barrier.release(acknowledged: 0, now: self.start + .milliseconds(150)) == ["b"])
     }
 
-    @Test("a wait for a subscription table change ends at once if no peer is linked")
+    @Test("the wait for peers to acknowledge a subscription table change ends at once if no peer is linked")
     func alone() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 9, deadline: self.start + .milliseconds(100))

@@ -11,7 +11,7 @@ struct TableTests {
         TableChange(filter: Array(filter.utf8), interest: qos)
     }
 
-    @Test("a table's digest depends on its entries, but not on the order of changes")
+    @Test("a subscription table's digest depends on its entries, but not on the order in which they were changed")
     func digests() {
         // An entry's hash is FNV-1a over its filter and interest, passed through the finalizer of MurmurHash3.
         #expect(TableDigest.hash(filter: [0x61], interest: 1) != TableDigest.hash(filter: [0x61], interest: 2))
@@ -35,7 +35,7 @@ struct TableTests {
         #expect(one.digest == other.digest)
     }
 
-    @Test("a subscription table's log is bounded by count and bytes, and a peer further behind gets a snapshot")
+    @Test("a subscription table's change log has count and size limits, and a peer too far behind gets a snapshot")
     func log() {
         for (filterBytes, retained) in [(10, 100), (1_000, 20)] {
             var origin = OwnTable(logMax: 100, logBytesMax: 20_000)
@@ -62,7 +62,7 @@ struct TableTests {
     }
 
     @Test(
-        "a small subscription table keeps a log of 1024 changes, and a large one a log of its own length",
+        "a subscription table's log keeps 1024 changes, or as many changes as the table has entries if that is more",
         arguments: [10, 5_000]
     )
     func logLength(size: Int) {
@@ -154,7 +154,7 @@ struct TableTests {
     }
 
     @Test(
-        "a peer's replica and routes equal a subscription table after any deltas, losses, snapshots and reconnects",
+        "a peer's copy of a subscription table converges on the original despite lost deltas and reconnects",
         arguments: 1...40
     )
     func convergence(seed: Int) throws {
@@ -191,7 +191,9 @@ struct TableTests {
         #expect(table.sequence == 2)
     }
 
-    @Test("a snapshot with a wrong digest or count is rejected, and the replica is unchanged")
+    @Test(
+        "a peer rejects a subscription table snapshot with a wrong digest or entry count, and keeps its previous copy"
+    )
     func badSnapshot() throws {
         var table = PeerTable()
         _ = try table.onDelta(firstSequence: 1, [self.change("a", 1)])
@@ -205,7 +207,7 @@ struct TableTests {
         #expect(throws: LinkError.self) { try table.onSnapshotEntries([self.change("z", 1)]) }
     }
 
-    @Test("a node requests a peer's retained messages at the first digest mismatch, and again only if it persists")
+    @Test("a node requests a peer's retained messages when their digests first differ, and again only after a delay")
     func retainedGracePeriod() {
         var sync = RetainedSync()
         var requested = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]
@@ -224,7 +226,7 @@ struct TableTests {
         #expect(RetainedSync.differingBuckets(own: [1, 2, 3], theirs: [1, 0, 0]) == [1, 2])
     }
 
-    @Test("a node does not ask again for retained messages while it is sending its own")
+    @Test("a node does not repeat its request for a peer's retained messages while it is sending its own to that peer")
     func retainedEcho() {
         var sync = RetainedSync()
         let requested = (0..<13).filter { heartbeat in

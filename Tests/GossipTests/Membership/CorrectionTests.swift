@@ -59,7 +59,9 @@ struct CorrectionTests {
         directives.count { if case .send = $0 { true } else { false } }
     }
 
-    @Test("a node answers an accusation that it has already refuted by sending its current state to the accuser alone")
+    @Test(
+        "a node that is suspected again for an incarnation it has refuted sends its current state only to the accuser"
+    )
     func refutedBefore() throws {
         var core = try Self.core(peers: 3)
         let accusation = Accusation(incarnation: 100, node: "me", from: "p1")
@@ -78,7 +80,7 @@ struct CorrectionTests {
         #expect(directives.isEmpty)
     }
 
-    @Test("a node corrects at most 32 outdated accusations a second, however many arrive")
+    @Test("a node responds to at most 32 outdated gossip accusations per second, however many arrive")
     func bounded() throws {
         var core = try Self.core(peers: 3)
         let accusation = GossipMessage.suspect(Accusation(incarnation: 99, node: "me", from: "p2"))
@@ -116,7 +118,7 @@ struct CorrectionTests {
         #expect(suspects >= 6)
     }
 
-    @Test("once a leave is no longer broadcast, a node that still suspects the departed member is sent the leave")
+    @Test("if a peer suspects a member whose leave is no longer broadcast, a node sends that peer the leave message")
     func left() throws {
         var core = try Self.core(peers: 3)
         let leave = GossipMessage.dead(Accusation(incarnation: 6, node: "p1", from: "p1"))

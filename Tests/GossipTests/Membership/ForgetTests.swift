@@ -65,7 +65,10 @@ struct ForgetTests {
         }
     }
 
-    @Test("hosts that are replaced under new names leave bounded state", arguments: [false, true])
+    @Test(
+        "gossip state stays bounded when hundreds of members die and are replaced under new names",
+        arguments: [false, true]
+    )
     func bounded(forgets: Bool) throws {
         var core: GossipCore = try Self.node(1)
         for number in 2..<400 {

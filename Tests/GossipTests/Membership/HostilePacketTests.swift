@@ -80,7 +80,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("an indirect ping is relayed only to a member's address, unless the cluster has a key")
+    @Test("without a cluster key, a node relays an indirect ping only to a known member's address")
     func relays() {
         let member = NodeAddress(literal: "10.0.0.2", port: 7_946)!
         let rows: [(name: String, host: String, hasKey: Bool, isPinged: Bool)] = [
@@ -109,7 +109,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("a non-member is sent at most one packet in response, and never more bytes than it sent")
+    @Test("a gossip packet from a non-member gets at most one response packet, which is never larger than the request")
     func anyPacket() {
         var generator = SeededGenerator(seed: 20_261_127)
         let captures = GoldenPacket.plain.filter { !$0.isStream }.map {
@@ -165,7 +165,7 @@ struct HostilePacketTests {
 
     // MARK: Members that do not exist
 
-    @Test("a flood of forged members leaves the table and the queue bounded, and real members alive")
+    @Test("a flood of forged members neither overflows the member table or broadcast queue nor displaces real members")
     func fabricatedMembers() {
         var core = Self.core()
         let names = (1...8).map { "real\($0)" }
@@ -186,7 +186,7 @@ struct HostilePacketTests {
         #expect(core.statistics.ignored >= 8_000 - limits.membersMax)
     }
 
-    @Test("a dead member that once responded is not evicted by forged ones that never did")
+    @Test("the member table evicts forged dead members that never answered a probe before a dead member that did")
     func lostMembers() {
         var core = Self.core { $0.deadMax = 8 }
         let real = NodeAddress(literal: "10.0.0.2", port: 7_946)!
@@ -229,7 +229,7 @@ struct HostilePacketTests {
 
     // MARK: False accusations
 
-    @Test("a member that was driven to the highest incarnation can still refute a suspicion")
+    @Test("a member whose incarnation number has reached the maximum can still refute a suspicion")
     func top() {
         let peer = NodeAddress(literal: "10.0.0.2", port: 7_946)!
         let claim = Self.alive("peer", "10.0.0.2", incarnation: GossipCore.incarnationMax)
@@ -247,7 +247,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("a node refutes a thousand reports of its own death, and its queue stays bounded")
+    @Test("a node refutes a thousand reports of its own death, and its broadcast queue stays bounded")
     func deathMessages() {
         var core = Self.core()
         _ = core.onPacket(Self.alive("peer", "10.0.0.2"), from: Self.outsider, now: Self.start)

@@ -195,7 +195,10 @@ struct MergeTests {
         ),
     ]
 
-    @Test("each gossip message about another member gives the expected state, incarnation and event", arguments: rows)
+    @Test(
+        "each alive, suspect or dead message about a peer updates its state and incarnation by the gossip merge rules",
+        arguments: rows
+    )
     func aboutAnother(row: Row) {
         var core = Self.core()
         let directives = Self.feed(&core, row.known + [row.heard])
@@ -207,7 +210,7 @@ struct MergeTests {
     }
 
     @Test(
-        "a node refutes a gossip accusation against itself with a higher incarnation",
+        "a node that gossip reports as suspect or dead refutes the report by raising its incarnation number",
         arguments: [(99, 100), (100, 101), (150, 151)] as [(UInt32, UInt32)]
     )
     func refute(accused: UInt32, result: UInt32) {
@@ -219,7 +222,7 @@ struct MergeTests {
         }
     }
 
-    @Test("an accusation at or near the highest incarnation never raises a node's incarnation above the limit")
+    @Test("refuting an accusation at or near the maximum incarnation never takes a node's incarnation beyond it")
     func refuteAtTheTop() {
         for accused in [GossipCore.incarnationMax - 1, GossipCore.incarnationMax, .max] {
             var core = Self.core()
@@ -238,7 +241,9 @@ struct MergeTests {
         #expect(Self.events(directives).isEmpty)
     }
 
-    @Test("a node probes an earlier holder of its name before it claims the name")
+    @Test(
+        "if gossip lists a node's name at another address, the node probes that address before it takes over the name"
+    )
     func earlierHolder() {
         var core = Self.core(epoch: 50)
         let holder = Self.alive(120, node: "me", address: [10, 0, 0, 7], epoch: 49)
@@ -248,7 +253,10 @@ struct MergeTests {
         #expect(opened == [[10, 0, 0, 7]])
     }
 
-    @Test("a push/pull entry that could never be refuted is ignored", arguments: [MemberState.suspect, .dead, .left])
+    @Test(
+        "a push/pull entry that accuses a member at the maximum incarnation is ignored, as it could never be refuted",
+        arguments: [MemberState.suspect, .dead, .left]
+    )
     func irrefutableInTable(state: MemberState) {
         var core = Self.core()
         _ = Self.feed(&core, [Self.alive(5)])
@@ -295,7 +303,7 @@ struct MergeTests {
     }
 
     @Test(
-        "a proven death reaches Serf agents as a leave, so that they accept a new address for the name"
+        "a member's proven death is sent to Serf agents as a leave, so that they let it return at a new address"
     )
     func provenDeath() {
         var core = Self.core()
@@ -320,7 +328,7 @@ struct MergeTests {
         #expect(Self.feed(&core, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)
     }
 
-    @Test("a ping is acknowledged to its stated source, unless that is a public address")
+    @Test("a gossip ping is acknowledged to the source address that it names, unless that address is public")
     func response() {
         var core = Self.core()
         let source = PingSource(name: "x", address: [10, 0, 0, 9], port: 99)

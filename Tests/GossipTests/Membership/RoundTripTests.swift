@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Round trips")
 struct RoundTripTests {
-    @Test("the first sample sets a member's round-trip time, and each later one moves it an eighth of the way")
+    @Test("a member's round-trip time starts at the first sample, and moves an eighth of the way to each later sample")
     func smoothed() throws {
         let address = try #require(NodeAddress(literal: "10.0.0.1", port: 1))
         var peer = Peer(Alive(node: "n2"), address, .own, now: .uptimeNanoseconds(1))
@@ -18,7 +18,7 @@ struct RoundTripTests {
         #expect(peer.member.roundTripMicroseconds == 800)
     }
 
-    @Test("every member gets a round-trip time of about twice the network delay")
+    @Test("gossip measures a round-trip time of about twice the one-way network delay for every member")
     func measured() {
         let simulation = Simulation(seed: 5)
         simulation.faultProfile.delayMilliseconds = 2...2.001

@@ -56,7 +56,7 @@ struct SeedTests {
         #expect(Self.opened(core.onResolved(seed: 0, .success(all), now: Self.start)).count == 64)
     }
 
-    @Test("a seed's name is resolved again for every attempt")
+    @Test("a gossip seed's host name is resolved again for every attempt to join")
     func anew() throws {
         var core = Self.core()
         _ = core.start(now: Self.start)
@@ -82,7 +82,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a node that finds that a seed is itself skips that seed from then on")
+    @Test("a node that discovers that a seed address leads to itself skips that address from then on")
     func itself() throws {
         var core = Self.core()
         _ = core.start(now: Self.start)

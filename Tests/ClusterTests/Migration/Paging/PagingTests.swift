@@ -137,7 +137,7 @@ struct PagingTests {
     }
 
     @Test(
-        "the pages of a queue transfer still grow if the delay comes from other work, such as a busy disk",
+        "a queue transfer still increases its page size if pages are delayed by a busy disk rather than by the link",
         arguments: [700...700, 400...1_000, 3_000...3_500]
     )
     func busyDisk(milliseconds: ClosedRange<Int>) {
@@ -194,7 +194,7 @@ struct PagingTests {
     }
 
     @Test(
-        "a paged queue transfer drops a dead source's pages, and declines the state that it sends later",
+        "if the source of a paged queue transfer dies, the destination drops its pages and declines the session later",
         arguments: 1...8
     )
     func death(step: Int) {
@@ -208,7 +208,7 @@ struct PagingTests {
     }
 
     @Test(
-        "if two nodes have a client's session, only the newer one migrates, whether or not it is paged",
+        "if two nodes have a client's session, only the newer session migrates, whether or not its queue is paged",
         arguments: [true, false]
     )
     func twoHolders(isPagedNewer: Bool) {
@@ -230,7 +230,7 @@ struct PagingTests {
         #expect(source.core.migratingCount == 1 && destination.core.migratingCount == 1)
     }
 
-    @Test("keep-alives during a queue transfer prevent both its source and a waiting claim from timing out")
+    @Test("keep-alives during a long queue transfer prevent timeouts at the source and at a third node that is waiting")
     func heldClaim() {
         var source = self.source(isTransfer: true)
         var third = PagingNode()
@@ -250,7 +250,7 @@ struct PagingTests {
     }
 
     @Test(
-        "a migration's source reports progress to a queued claim while it waits for a failed destination's replica",
+        "while a migration's source waits for a dead destination's replica, it reports progress to other claimants",
         arguments: [true, false]
     )
     func claimBehindFailedDestination(arrivesFirst: Bool) {
@@ -281,7 +281,7 @@ struct PagingTests {
         node.expect(.takeBack(self.key))
     }
 
-    @Test("queues that migrate without paging share one byte budget per peer")
+    @Test("queues that migrate to the same peer without paging share one limit on their total size")
     func inlineBudget() {
         var node = PagingNode()
         node.receiveClaim(epoch: 8, from: "a")

@@ -29,7 +29,9 @@ struct DetachedReplicaTests {
         return replica
     }
 
-    @Test("detaching moves a replica to a new name, keeps its sessions and deletes its wills")
+    @Test(
+        "a promoted replica that is detached from its primary gets a new name, keeps its sessions and loses its wills"
+    )
     func detach() async throws {
         try await TemporaryDirectory.with { (root: String) async throws -> Void in
             let replica: StoredReplica = try await self.replica(epoch: 7, wasPromoted: true, in: root)
@@ -47,7 +49,7 @@ struct DetachedReplicaTests {
     }
 
     @Test(
-        "at startup, a replica from an earlier boot epoch is superseded by a later one unless it was promoted",
+        "of two replicas of a primary found at startup, the one from the earlier boot epoch is kept only if promoted",
         arguments: [false, true]
     )
     func group(wasPromoted: Bool) async throws {

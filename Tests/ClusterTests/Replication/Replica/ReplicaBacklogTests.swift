@@ -63,7 +63,7 @@ struct ReplicaBacklogTests {
         #expect(backlog.takeLate(now: self.late)?.position.batch == 3)
     }
 
-    @Test("a replica that is being filled confirms nothing from memory")
+    @Test("while a replica is being filled, its node confirms no batch before writing it, even if the disk stalls")
     func filling() {
         var backlog = ReplicaBacklog()
         let number = backlog.add(self.batch(1), isOfCompleteReplica: false, now: self.start)

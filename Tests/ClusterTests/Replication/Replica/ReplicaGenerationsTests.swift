@@ -37,7 +37,7 @@ struct ReplicaGenerationsTests {
         } ?? []
     }
 
-    @Test("a replica counts as complete before its last batch is confirmed to the primary")
+    @Test("a replica node marks a replica as complete before it confirms the last page of the fill to the primary")
     func completeBeforeResponse() async {
         let store = ReplicaStore(ReplicaGenerations(of: "a", in: nil), logger: Self.logger)
         let primary = await withCheckedContinuation { continuation in
@@ -49,7 +49,10 @@ struct ReplicaGenerationsTests {
         await store.stop()
     }
 
-    @Test("an older complete replica is kept until the new one is complete", arguments: [false, true])
+    @Test(
+        "a replica node keeps a primary's old complete replica until the new replica is complete",
+        arguments: [false, true]
+    )
     func older(isOnDisk: Bool) async throws {
         try await TemporaryDirectory.with { directory async throws in
             var replicas = ReplicaGenerations(of: "a", in: isOnDisk ? directory : nil)
@@ -94,7 +97,7 @@ struct ReplicaGenerationsTests {
         }
     }
 
-    @Test("each primary gets a distinct, portable file name")
+    @Test("the replicas of different primaries get distinct, portable file names, whatever the primaries are called")
     func fileNames() {
         let long = String(repeating: "ß", count: 120)
         let primaries = ["a", "A", ".", "..", "a.b", "a/b", "a%2fb", "a b", "ß", long, long + "a", long + "b"]

@@ -63,7 +63,7 @@ struct BrokerCounterTests {
         }
     }
 
-    @Test("every broker counter that belongs to a group appears in the status text with its name and value")
+    @Test("every broker counter that is assigned to a row of the status text appears there with its name and value")
     func text() {
         for counter in BrokerCounter.all {
             guard let place = counter.place else { continue }

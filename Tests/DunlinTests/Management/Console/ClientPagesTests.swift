@@ -49,7 +49,7 @@ struct ClientPagesTests {
         #expect(page.nodes == [UnavailableNode(name: "b2", reason: .unlinked)])
     }
 
-    @Test("the cluster's client list reports a node as too old if it ignores the search by user")
+    @Test("the cluster's client list reports a node's release as too old if that node ignores the filter by user name")
     func oldNode() async throws {
         let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { request, name throws(ConsoleProblem) in
             var response = try self.respond(request, name)

@@ -128,7 +128,7 @@ struct ConsoleAccessTests {
         #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: now) }
     }
 
-    @Test("the oldest console login is evicted at the limit, and login tokens are unique")
+    @Test("the oldest console login is evicted when there are too many logins, and login tokens are unique")
     func manyLogins() {
         let now = NIODeadline.now()
         var sessions = ConsoleSessions()

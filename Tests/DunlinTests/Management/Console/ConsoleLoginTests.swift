@@ -11,7 +11,7 @@ struct ConsoleLoginTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let ann = ConsoleSessions.Owner(name: "ann")
 
-    @Test("a console login is shared without its token, and keeps its lifetime on a node with a different clock")
+    @Test("a console login reaches a peer without revealing its token, and expires on time despite a different clock")
     func lifetime() throws {
         var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
         issuer.open("secret-token", self.ann, now: self.now)
@@ -24,7 +24,10 @@ struct ConsoleLoginTests {
         #expect(peer["secret-token", now: clock + .minutes(60)] == nil)
     }
 
-    @Test("two nodes agree on a console login after one exchange, and a logout on either node wins", arguments: 0..<9)
+    @Test(
+        "two nodes agree on a console login after one exchange, and it is closed on both if either had a logout",
+        arguments: 0..<9
+    )
     func exchange(states: Int) {
         // `states` encodes the login's state on each of the two nodes: 0 is unknown, 1 is open and 2 is closed.
         let kinds = [states / 3, states % 3]
@@ -47,7 +50,7 @@ struct ConsoleLoginTests {
         for node in nodes { #expect((node["t", now: self.now] != nil) == (kinds.max() == 1)) }
     }
 
-    @Test("a console login stays closed even after its logout record is evicted from a full table")
+    @Test("a peer's stale copy cannot reopen a closed console login, even after the logout record has been evicted")
     func forgottenLogout() {
         var sessions = ConsoleSessions()
         sessions.open("t", self.ann, now: self.now)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("The console's requests and responses")
 struct ConsoleValueTests {
-    @Test("a metric has its help, its type and a line for each series, with label values escaped")
+    @Test("a Prometheus metric is printed with HELP and TYPE lines and one line per series, with label values escaped")
     func metric() {
         let values = [("plain", 1), ("a\"b\\c\nd", 2)]
         let metric = Metric(.gauge, "dunlin_peer_linked", "Whether.", by: "peer", values)
@@ -24,7 +24,7 @@ struct ConsoleValueTests {
         #expect(Metric(.gauge, "none", "None.", by: "peer", [(String, Int)]()).text == "")
     }
 
-    @Test("a console error response is valid JSON, whatever characters its detail has")
+    @Test("a console error response is valid JSON even if its detail text has quotes or newlines")
     func problem() {
         let response = ConsoleResponse(ConsoleProblem(.loginNeeded, "a \"b\"\n</script>"))
         #expect(response.type == "application/problem+json")
@@ -41,7 +41,7 @@ struct ConsoleValueTests {
         #expect(Console.portForOthers(try SocketAddress(ipAddress: "0.0.0.0", port: 7949)) == 7949)
     }
 
-    @Test("a request target is parsed with its query, and an invalid one is refused")
+    @Test("the console parses a request's URI into a path and query parameters, and refuses an invalid URI")
     func request() throws {
         func request(_ uri: String) -> ConsoleRequest? {
             ConsoleRequest(HTTPRequestHead(version: .http1_1, method: .GET, uri: uri), from: nil)
@@ -56,7 +56,7 @@ struct ConsoleValueTests {
         }
     }
 
-    @Test("an event loop counts as stuck only after it has left a probe's task unrun for 30 s")
+    @Test("the health check reports an event loop as stuck only when a probe task has waited 30 s to run on it")
     func loops() {
         let (busy, idle) = (EmbeddedEventLoop(), EmbeddedEventLoop())
         let watch = LoopWatch()
@@ -82,7 +82,7 @@ struct ConsoleValueTests {
         #expect(tries == [false, true, false, false])
     }
 
-    @Test("the console's WebSocket reaches the broker with the browser's address, and without token or origin")
+    @Test("the console passes a WebSocket request to the broker with the browser's address, but no token or Origin")
     func webSocket() throws {
         let headers = HTTPHeaders([
             ("Host", "a:7948"), ("Origin", "http://a:7948"), ("Upgrade", "websocket"),

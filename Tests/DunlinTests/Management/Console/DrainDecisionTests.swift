@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Whether a node can be drained")
 struct DrainDecisionTests {
-    @Test("a drain is refused if no other node accepts clients, or if a node does not respond")
+    @Test("draining a node is refused if no other node accepts clients, or if any other node does not respond")
     func reasons() async throws {
         let node = try await ClusterNode.start(.test("a"))
         let status = try await node.statusCollector.respond()

@@ -26,7 +26,7 @@ struct LiveReaderTests {
         )
     }
 
-    @Test("live events from several nodes are merged by time, and those of an unresponsive node arrive in a later read")
+    @Test("live events from several nodes are merged by time, and an unresponsive node's events arrive in a later read")
     func order() async throws {
         let events = [
             "a": [Self.event("1", "a1"), Self.event("3", "a3"), Self.event("3", "a3 too")],

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Routes of the console")
 struct RouteTests {
-    @Test("the OpenAPI document has exactly the routes, parameters and permissions of the code")
+    @Test("the OpenAPI document lists exactly the routes, parameters and permissions that the console implements")
     func document() throws {
         let json = try JSONSerialization.jsonObject(with: Data(OpenAPI.document.utf8)) as? [String: Any]
         let paths = try #require(json?["paths"] as? [String: [String: [String: Any]]])

@@ -42,7 +42,7 @@ struct AlertTests {
 
     private static func at(_ seconds: Int64) -> NIODeadline { .uptimeNanoseconds(0) + .seconds(seconds) }
 
-    @Test("a resource shortage or a node that cannot serve raises an alert of the matching severity")
+    @Test("a node raises a warning or critical alert if it lacks resources, refuses clients or is rejected by peers")
     func resources() {
         #expect(Self.kinds { _ in } == [])
         #expect(Self.kinds { $0.isMemoryShort = true } == ["memory_pressure warning"])
@@ -60,7 +60,7 @@ struct AlertTests {
         #expect(Self.kinds { $0.status.node.certificateExpiry = ["tls": 1000] } == ["certificate_expiring critical"])
     }
 
-    @Test("a link that is down, behind or congested raises an alert, but a new link does not")
+    @Test("a link that is down, behind or congested raises an alert, unless it is less than five seconds old")
     func links() {
         #expect(Self.link { _ in } == [])
         #expect(Self.link { $0.state = .connecting(reason: nil) }.map(\.kind) == ["link_down"])

@@ -29,7 +29,9 @@ struct BridgeMonitoringTests {
         return BridgeSurvey(node: own.node, items: [own], peers: (responses + peers).map { PeerResult($0) })
     }
 
-    @Test("a bridge that two nodes report is listed once, with its active node and the sum of their queued messages")
+    @Test(
+        "the bridge list merges two nodes' reports of a bridge, showing the active node and the total queued messages"
+    )
     func list() throws {
         let survey = try self.survey(self.item("a", .standby, queued: 2), self.item("b", .connected, queued: 3))
         #expect(survey.list.items == [Item(name: "hq", node: "b", state: .connected, queuedMessages: 5)])
@@ -50,7 +52,9 @@ struct BridgeMonitoringTests {
         #expect(survey.list.text.contains("session delete '$bridge/hq'"))
     }
 
-    @Test("node check reports a bridge that differs or is missing on a node, even a node of an earlier release")
+    @Test(
+        "node check reports a bridge that has other settings on a node, or is missing there, even on an older release"
+    )
     func differences() async throws {
         let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest().encodedLine())
         let survey = try self.survey(
@@ -101,7 +105,7 @@ struct BridgeMonitoringTests {
         }
     }
 
-    @Test("a bridge's connection gauge is 1 while it is connected, and 0 only during an outage")
+    @Test("a bridge's connection gauge is 1 when connected, 0 during an outage, and absent on an idle standby node")
     func gauge() {
         let items = [
             self.item("a", .connected), self.item("a", .connecting), self.item("a", .standby, queued: 1),

@@ -49,7 +49,7 @@ struct CheckTests {
         #expect(try JSONDecoder().decode(CheckRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
-    @Test("node check prints each difference with its numbers and with advice")
+    @Test("node check prints each difference between nodes with the values that differ and advice on what to do")
     func different() throws {
         let response = Self.response { report in
             report.peers[0].table.digest = 0xCD
@@ -114,7 +114,7 @@ struct CheckTests {
         #expect(response.differences.map(\.kind) == [.behind])
     }
 
-    @Test("a node without cluster links cannot be checked, so the check does not pass")
+    @Test("node check does not pass if a member has cluster links disabled and therefore cannot be checked")
     func withoutLinks() {
         let other = Member(name: "n5", address: "127.0.0.5", port: 7946, tags: ["role": "dunlin"])
         let agent = Member(name: "serf", address: "127.0.0.6", port: 7946, tags: ["role": "watcher"])
@@ -130,7 +130,7 @@ struct CheckTests {
         #expect(!response.isEqual && !response.text.contains("No differences found"))
     }
 
-    @Test("node check lists only the first 500 differences, followed by the number of others")
+    @Test("node check lists only the first 500 differences, and then says how many more there are")
     func many() {
         let response = Self.response { report in
             report.peers += (0..<600).map { CheckReport.Peer(name: "x\($0)", epoch: 1, isOutgoingUp: false) }

@@ -43,7 +43,7 @@ struct ClientsTests {
     }
 
     @Test(
-        "an address is printed with its port, and an IPv4-mapped address as IPv4",
+        "the client list prints a client's address with its port, and an IPv4-mapped IPv6 address as IPv4",
         arguments: [("::ffff:10.0.0.7", "10.0.0.7:4711"), ("fd00::7", "[fd00::7]:4711"), ("::1", "[::1]:4711")]
     )
     func address(host: String, text: String) throws {
@@ -62,7 +62,7 @@ struct ClientsTests {
         for wrong in ["?", "a", "_w", "a b"] { #expect(ClientsRequest.identifier(ofCursor: wrong) == nil, "\(wrong)") }
     }
 
-    @Test("node clients escapes and truncates client IDs in its table")
+    @Test("the node clients command escapes control characters in client IDs and truncates long IDs in its table")
     func table() throws {
         let ids = ["a\u{1b}[2J", String(repeating: "x", count: 1000)]
         let response = ClientsRequest.Response(

@@ -80,7 +80,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a request on the control socket gets its response, and a refusal keeps its message")
+    @Test("the control socket returns a request's response, or the handler's error message if the request fails")
     func response() async throws {
         try await Self.withServer { server, _ in
             let response = try await Self.send("hello\nworld", server.path)
@@ -136,7 +136,9 @@ struct ControlServerTests {
         }
     }
 
-    @Test("the control socket refuses connections beyond its limit, and accepts them again once others close")
+    @Test(
+        "the control socket refuses new connections at its connection limit, and accepts them again once others close"
+    )
     func askers() async throws {
         try await Self.withServer { server, _ in
             var silent: [LocalSocket] = []
@@ -182,7 +184,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a regular file at the control socket's path is never replaced, and is an error if the path is explicit")
+    @Test("a regular file at the control socket's path is never replaced, and is an error if that path was configured")
     func file() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -212,7 +214,7 @@ struct ControlServerTests {
         #expect(LocalSocket.occupant(of: path) == .dead)
     }
 
-    @Test("an explicit control socket path replaces a stale socket, but is refused if in use, too long or unreachable")
+    @Test("a configured control socket path is refused if in use, too long or in a missing folder, but not if stale")
     func path() async throws {
         try await TemporaryDirectory.with { directory in
             let path = "\(directory)/n1.sock"
@@ -313,7 +315,7 @@ struct MembersTableTests {
         #expect(lines[3].contains("health score is 2"))
     }
 
-    @Test("control characters are escaped in JSON, which still decodes to the same values")
+    @Test("JSON output escapes terminal control characters, and still decodes to the same values")
     func json() throws {
         let tags = ["role": "a\nb\u{9b}2J\u{7f}\u{202e}\u{e0001}é"]
         let encoder = JSONEncoder()

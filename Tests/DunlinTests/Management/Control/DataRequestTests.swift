@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Locating a node's data directory")
 struct DataRequestTests {
-    @Test("a command accepts the data directory that a node reports only if both see the same directory at that path")
+    @Test("a command uses the data directory path that a node reports only if it leads to the same directory for both")
     func found() async throws {
         try await TemporaryDirectory.with { directory in
             var response = DataRequest.Response(node: "n1", data: directory)

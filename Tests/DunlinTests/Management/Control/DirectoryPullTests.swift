@@ -49,7 +49,7 @@ private struct PullReplica {
 }
 
 @Suite struct DirectoryPullTests {
-    @Test("pulling a peer's user directory takes one request if it has no change or a single change")
+    @Test("pulling a peer's user directory takes one request if at most one record has changed since the last pull")
     func anIdleExchangeAndASingleChangeEachTakeOneRequest() throws {
         var (source, target) = (PullReplica(1), PullReplica(2))
         for number in 0..<50 { try source.set("r\(number)") }
@@ -72,7 +72,7 @@ private struct PullReplica {
         #expect(target.directory.digest == source.directory.digest)
     }
 
-    @Test("a pull of the user directory ignores a journal position that came from another process")
+    @Test("a pull of the user directory misses no records if its journal position is from the peer's previous process")
     func aPositionFromAnotherProcessIsIgnored() throws {
         var (source, restored, target) = (PullReplica(1), PullReplica(2), PullReplica(3))
         try source.set("a")
@@ -83,7 +83,7 @@ private struct PullReplica {
     }
 
     @Test(
-        "pulls of the user directory converge despite journal overflow and oversized records",
+        "two nodes' user directories converge even if the change journal overflows or a record is larger than a page",
         arguments: 1...5 as ClosedRange<UInt64>
     )
     func pullsConvergeDespiteJournalOverflowAndOversizedRecords(seed: UInt64) throws {
@@ -115,7 +115,7 @@ private struct PullReplica {
         }
     }
 
-    @Test("a full user directory response fits on a link even if its base64 contains many slashes")
+    @Test("a full user directory response stays within the link's size limit even if its base64 has many slashes")
     func aFullResponseFitsOnALinkDespiteSlashes() throws {
         var source = PullReplica(1)
         let start = source.journal.position
@@ -130,7 +130,7 @@ private struct PullReplica {
         }
     }
 
-    @Test("the nodes that have yet to confirm a user directory change are found from the member lists of all nodes")
+    @Test("a user directory change is reported as pending on unconfirmed members, even those that only a peer knows of")
     func pendingCombinesTheMemberListsOfAllNodes() {
         let local = DirectoryMembers(
             reachable: ["peer", "returned"],

@@ -138,7 +138,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("members that cannot confirm a user directory change are listed as pending, and live ones also as differing")
+    @Test("a member that cannot confirm a user directory change is listed as pending and, if alive, as out of sync")
     func membersThatCannotConfirmArePendingAndReported() async {
         await ServiceNetwork.run { network in
             let service = network.add("a")

@@ -22,7 +22,7 @@ struct HealthTests {
     }
 
     @Test(
-        "an alert whose condition keeps coming and going stays raised after a few cycles, until the flapping stops",
+        "an alert whose condition keeps flapping stays raised after a few cycles, and ends when the flapping stops",
         arguments: [10, 100, 1_000]
     )
     func aFlappingAlertBecomesALastingOne(period: Int) {
@@ -56,7 +56,7 @@ struct HealthTests {
         #expect(sent == expected)
     }
 
-    @Test("many alerts of one kind do not displace an alert of another kind")
+    @Test("a health report that truncates many alerts of one kind still includes an alert of another kind")
     func manyAlertsOfOneKindHideNoOther() throws {
         let alerts = (0..<30).map { Self.alert(.queueFilling, subject: "c\($0)") } + [Self.alert(.clockSkew)]
         let health = ClusterHealth(node: "n1", time: "", members: [], alerts: alerts)

@@ -10,7 +10,7 @@ struct PeerResultTests {
         PeerResult(PeerResponse(name: node, outcome: .response(ByteBuffer(bytes: line))))
     }
 
-    @Test("a request to all peers yields their responses, and lists each peer that gave none with the reason")
+    @Test("the results of a request to all peers are split into responses and failed peers, each with a reason")
     func reasons() async {
         var router = ControlRouter(release: "test")
         let unsupported = await router.respond(BacklogRequest(name: "known").encodedLine())

@@ -56,7 +56,7 @@ struct StatusTests {
         #expect(decoded == response)
     }
 
-    @Test("the storage section reports writes, failures and corruption")
+    @Test("the storage section of the status reports writes, write failures and corruption")
     func storage() throws {
         var section = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
         #expect(section.text.contains("  ok\n") && section.text.contains("4 (10 changes), 500 µs per write"))
@@ -72,7 +72,7 @@ struct StatusTests {
         #expect(try JSONDecoder().decode(StatusRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
-    @Test("a node is ready if it accepts clients, can write, and is in sync with an older peer if it has any")
+    @Test("a node is ready if it accepts clients, its storage works, and it is in sync with an older peer, if any")
     func readiness() {
         var response = Self.response { _, _, cluster in
             var link = Self.link("n2", .connected)
@@ -96,7 +96,7 @@ struct StatusTests {
         #expect(Readiness.obstacles(response).isEmpty)
     }
 
-    @Test("a standalone node has no gossip or links section")
+    @Test("a standalone node's status has no gossip or links section")
     func alone() throws {
         var response = Self.response()
         response.gossip = nil
@@ -248,7 +248,7 @@ struct StatusTests {
         #expect(peers.map { $0["reason"] as? String } == ["no connection in time", nil])
     }
 
-    @Test("the status text warns of a peer's large clock offset, and the JSON has every known offset")
+    @Test("the status text warns only of a large clock offset to a peer, but the status JSON has every known offset")
     func clocks() throws {
         let response = Self.response { _, _, cluster in
             let leads: [(name: String, milliseconds: Int64?)] = [("n2", -90_000), ("n3", 59_000), ("n4", nil)]

@@ -36,7 +36,7 @@ struct AddressUpdateTests {
         partner.endpoints(now: self.start + .seconds(seconds)).map { Int($0.port) }.sorted()
     }
 
-    @Test("a node sends its partner all connections to the virtual address in pages, and afterwards only changes")
+    @Test("a node sends its partner a paged list of all connections to the virtual address, and then only the changes")
     func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         for number in 1...1200 { feed.record(UInt64(number), endpoint: client(UInt64(number)).endpoint) }
@@ -70,7 +70,7 @@ struct AddressUpdateTests {
         #expect(self.ports(partner, afterSeconds: 30) == [2])
     }
 
-    @Test("a node remembers its partner's connection that opened and closed between two updates for 30 seconds")
+    @Test("a node remembers a partner's connection for 30 seconds even if it opened and closed between two updates")
     func aBriefConnectionIsWokenForAWhile() {
         var (feed, partner) = (AddressUpdate.Feed(pageSize: 500), PartnerConnections())
         feed.restart(for: "gw2")
@@ -130,7 +130,7 @@ struct VirtualAddressTests {
     }
 
     @Test(
-        "if one of two clients with the same user and address returns with a new ID, the other is reported missing",
+        "a switchover report tells apart two clients with the same user and IP if only one returns, with a new ID",
         arguments: [
             (("historian", 1), ("mqttjs_1f0c", 1), "mqttjs_77ab"),
             (("historian", 3), ("mqttjs_1f0c", 0), "mqttjs_77ab"),
