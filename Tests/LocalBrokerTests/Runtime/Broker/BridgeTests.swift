@@ -72,7 +72,7 @@ struct BridgeTests {
     // MARK: Connection state
 
     @Test(
-        "a bridge can publish its connection state under $SYS, and its will updates that state if the connection drops"
+        "a bridge can publish its connection state under $SYS, and its will updates that state if it is disconnected"
     )
     func state() async throws {
         try await TestBroker.run { broker in
