@@ -147,7 +147,7 @@ struct BridgeSettingsTests {
         #expect(problems == ["f line 2: bridges: too many entries; combine rules by using wildcards"])
     }
 
-    @Test("command-line flags add a bridge named uplink, with the topic prefix on the remote side")
+    @Test("the --uplink flags add a bridge named uplink, and --uplink-prefix applies to the remote broker's topics")
     func uplink() throws {
         let flags = ["to=a", "to=b", "client-id=g7", "out=plant/#", "in=commands/#", "prefix=site7/"]
         let settings = try Self.settings(Self.minimal, flags.map { "--uplink-\($0)" })
@@ -163,7 +163,7 @@ struct BridgeSettingsTests {
         #expect(settings.bridges.configurations.last == expected)
     }
 
-    @Test("a reload applies changed bridge settings, and names the other settings that require a restart")
+    @Test("a reload applies changed bridge settings, but ignores and reports a changed MQTT port")
     func reload() throws {
         let initial = try Self.settings(Self.minimal + "    retain: false\n").items
         let edited = try Self.settings(Self.minimal + "    keep-alive: 5\nmqtt-port: 1884\n")

@@ -66,7 +66,7 @@ struct BrokerConfigurationTests {
         #expect(configuration.shareStrategy == .roundRobin)
     }
 
-    @Test("the access options reach the broker's configuration")
+    @Test("the authentication and authorization flags are applied to the broker's configuration")
     func access() throws {
         let configuration = try Self.configuration(
             "--password-file=p",

@@ -33,7 +33,7 @@ struct ConfigurationFileTests {
         #expect(layer.entries.allSatisfy { $0.values.isEmpty })
     }
 
-    @Test("values that YAML would read as booleans or numbers stay strings")
+    @Test("values such as off and 007 in the settings file are read as strings, not as booleans or numbers")
     func words() throws {
         let layer = try Self.read("gossip-port: off\nname: 007\nlink: {compression: off}\nlog-level: debug")
         #expect(layer.problems == [])
@@ -131,7 +131,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "Unicode spaces in a settings file count as spaces in indentation, after keys and around values",
+        "Unicode spaces in a settings file are treated as ASCII spaces in indentation, after keys and around values",
         arguments: [
             "mqtt:\n\u{A0}\u{A0}port:\u{A0}1893", "mqtt:\n  port: \u{A0}1893\u{A0}", "mqtt-port\u{A0}: 1893",
             "\"mqtt-port\":\u{3000}1893 # a:\u{A0}b",

@@ -28,7 +28,7 @@ struct DeploymentTests {
     }
 
     @Test(
-        "the systemd and Compose stop timeouts are longer than a graceful stop",
+        "the stop timeouts in the systemd unit and the Compose file leave enough time for a graceful stop",
         arguments: [("dunlin.service", "TimeoutStopSec="), ("docker-compose.yml", "  stop_grace_period: ")]
     )
     func stopTime(file: String, key: String) throws {

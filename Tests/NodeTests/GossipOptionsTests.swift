@@ -35,7 +35,7 @@ struct GossipOptionsTests {
         #expect(throws: (any Error).self) { try NodeOptions.parse(["--gossip-mtu=\(size)"]) }
     }
 
-    @Test("a --gossip-mtu that leaves no room for encryption and the gossip label is refused with the minimum size")
+    @Test("a --gossip-mtu with no room for encryption and the gossip label is refused, and the error gives the minimum")
     func room() throws {
         #expect(try Self.problems("--gossip-mtu", "1000") == [])
         let withKey = try Self.problems("--gossip-mtu", "1028", "--cluster-key-file", "keys")
@@ -45,7 +45,7 @@ struct GossipOptionsTests {
         #expect(withBoth.first?.contains("set at least 1034") == true)
     }
 
-    @Test("link certificates need all three files, and the error names the missing ones")
+    @Test("TLS for cluster links requires a certificate, a key and a CA file, and the error names any that are missing")
     func linkCertificates() throws {
         let cluster = try NodeOptions.parse(["--link-tls-cert=c", "--link-tls-key=k", "--link-tls-ca=a"]).cluster
         #expect(cluster.linkCertificates == .init(certificateFile: "c", privateKeyFile: "k", authorityFile: "a"))

@@ -39,7 +39,7 @@ struct ListenerOptionsTests {
         #expect(options.conflicts(given: []) == [])
     }
 
-    @Test("each listener can be turned off, moved, and bound to an address of its own")
+    @Test("each listener can be turned off, or given its own port and bind address")
     func single() throws {
         let listeners = try Self.listeners(
             "--tls-cert=c",

@@ -49,7 +49,7 @@ struct LogStreamTests {
         )
     }
 
-    @Test("a stalled log reader does not block logging, and the next line that fits reports the dropped lines")
+    @Test("if the log's reader stalls, lines are dropped instead of blocking, and their number is logged afterwards")
     func full() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)

@@ -18,7 +18,7 @@ struct MessageArgumentsTests {
         return try command.connection.configuration(standard: .v311)
     }
 
-    @Test("node pub takes the word after a flag as its value even if it starts with a dash, and -h as the host")
+    @Test("node pub accepts flag values that start with a dash, and reads -h as the host rather than as help")
     func values() throws {
         let command = try Self.pub("-h", "gateway-1", "-t", "-t", "-m", "-5", "-P", "--help", "-u", "-D")
         #expect(command.connection.host == "gateway-1")
@@ -70,7 +70,7 @@ struct MessageArgumentsTests {
         #expect(try PropertyArguments(["publish", "content-type", "json"]).publish.contentType == "json")
     }
 
-    @Test("-c and -x select a persistent session, and the default session ends with the connection")
+    @Test("node pub uses a persistent session with -c or -x, and otherwise a session that ends with the connection")
     func sessions() throws {
         #expect(try Self.settings().session == .connection)
         #expect(try Self.settings("-c", "-i", "c").session == .kept(seconds: .max))

@@ -63,7 +63,7 @@ struct MosquittoAccessPluginTests {
     }
 
     @Test(
-        "a listener is disabled if its translated settings would grant more access than mosquitto's",
+        "a mosquitto listener is translated as disabled if it would otherwise grant more access than in mosquitto",
         arguments: [
             "\(Self.dynamic)password_file /p", "\(Self.dynamic)acl_file /a", "\(Self.dynamic)plugin /lib/other.so",
             "\(Self.dynamic)\(Self.goAuth)", "\(Self.goAuth)allow_anonymous true",

@@ -121,7 +121,7 @@ struct MosquittoBridgeTranslationTests {
         #expect(!yaml.contains("hunter2"))
     }
 
-    @Test("a mosquitto bridge option belongs to the last connection in its own file")
+    @Test("a mosquitto bridge option applies to the preceding connection line in the same file, not in another file")
     func sections() throws {
         let translation = try self.translate(
             "connection a/b\naddress one\ninclude_dir d\ntopic 1\nconnection\ntopic stray",

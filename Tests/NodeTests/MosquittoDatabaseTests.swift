@@ -188,7 +188,7 @@ struct MosquittoDatabaseTests {
 
     /// mosquitto 1.6.15 and 2.0.11 write the previous user name with a byte-swapped length, so the record also contains
     /// part of their heap.
-    @Test("a stale user name in a mosquitto.db client record is not imported")
+    @Test("leftover bytes after the client ID in a mosquitto.db client record are not imported as a user name")
     func ignoresStaleUserName() throws {
         let original: [UInt8] = try self.sample("1.6.15")
         let clients: [Chunk] = try self.chunks(of: original).filter { $0.type == Self.clientChunk }
@@ -245,7 +245,7 @@ struct MosquittoDatabaseTests {
         #expect(accepted > 100 && accepted < 1_400)
     }
 
-    @Test("a mutated or truncated import batch is either refused or survives being encoded again")
+    @Test("a mutated or truncated import batch is either refused or is unchanged by another encoding and decoding")
     func fuzzesBatch() throws {
         let valid: ImportBatch = try self.batch(of: self.sample("2.1.2"))
         let original: [UInt8] = Array(try self.encode(valid.retained, valid.sessions).readableBytesView)

@@ -6,14 +6,14 @@ import Testing
 struct ProcessArgumentsTests {
     private static let given = ["/usr/bin/node", "--password-file", "passwords"]
 
-    @Test("the runtime's process arguments are used if the kernel reports the same ones or none")
+    @Test("the Swift runtime's command-line arguments are used if the kernel reports the same arguments or none")
     func usual() {
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: Self.given) == Self.given)
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: []) == Self.given)
         #expect(ProcessArguments.choose(runtime: ["node"], kernel: ["node"]) == ["node"])
     }
 
-    @Test("the kernel's process arguments are used if the runtime's are empty or contain environment variables")
+    @Test("command-line arguments come from the kernel if the Swift runtime reports none, or environment variables")
     func moved() {
         #expect(ProcessArguments.choose(runtime: [], kernel: Self.given) == Self.given)
         #expect(ProcessArguments.choose(runtime: ["HOME=/root", "LANG=C"], kernel: Self.given) == Self.given)
@@ -24,13 +24,13 @@ struct ProcessArgumentsTests {
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: ["/run/emulator"] + Self.given) == Self.given)
     }
 
-    @Test("no process arguments are chosen if the runtime and the kernel report none or contradict each other")
+    @Test("command-line arguments are unknown if the Swift runtime and the kernel disagree or both report none")
     func unknown() {
         #expect(ProcessArguments.choose(runtime: [], kernel: []) == nil)
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: ["a title"]) == nil)
     }
 
-    @Test("the kernel's command line is split into arguments even if they are empty, very long or invalid UTF-8")
+    @Test("splitting the kernel's command line handles arguments that are empty, very long or invalid UTF-8")
     func words() {
         #expect(ProcessArguments.words([]).isEmpty)
         #expect(ProcessArguments.words(Array("node\0".utf8)) == ["node"])

@@ -13,7 +13,7 @@ struct ReplicaOptionsTests {
         try Settings(arguments: arguments, environment: [:]) { _ in "" }.problems
     }
 
-    @Test("by default there is no replication, no storage and no replication tag")
+    @Test("by default a node has no replicas and no storage, and advertises no gossip tags for replication")
     func defaults() throws {
         let node = try NodeOptions.parse([]).configuration
         let configuration = node.replicaConfiguration
@@ -31,7 +31,7 @@ struct ReplicaOptionsTests {
         #expect(problems == ["--replicas: '\(text)' is not valid; expected a number from 0 to 3, such as 3"])
     }
 
-    @Test("without-replica accepts its three policies, and the error for any other value lists them")
+    @Test("--without-replica accepts degrade, wait and reject, and the error for any other value lists these three")
     func withoutReplica() throws {
         for what in WithoutReplica.allCases {
             let node = try NodeOptions.parse(["--replicas", "1", "--without-replica", what.rawValue]).configuration
@@ -42,7 +42,7 @@ struct ReplicaOptionsTests {
         #expect(problems == ["--without-replica: 'stop' is not valid; expected degrade, wait or reject"])
     }
 
-    @Test("a node that joins has one replica by default, unless it has replicas 0 or custom storage")
+    @Test("a node with --join has one replica by default, but none with --replicas 0 or custom storage")
     func joining() throws {
         var node = try NodeOptions.parse(["--join", "10.0.0.2"]).configuration
         #expect(node.replicaCount == 1 && node.replicaConfiguration.isAutomatic)
@@ -51,7 +51,7 @@ struct ReplicaOptionsTests {
         #expect(try NodeOptions.parse(["--join", "10.0.0.2", "--replicas", "0"]).configuration.replicaCount == 0)
     }
 
-    @Test("replication without a data directory uses memory storage, which the status does not show")
+    @Test("a node with replication but no data directory stores in memory, and shows no storage in its status")
     func memory() throws {
         let node = try NodeOptions.parse(["--replicas", "1"]).configuration
         let configuration = node.brokerConfiguration(defaultName: "")
@@ -77,7 +77,7 @@ struct ReplicaOptionsTests {
         #expect(replicas.tags == ["replicas": "1", "zone": "hall2", "storage": "1"])
     }
 
-    @Test("a zone name of 64 characters fits into the gossip tags, and the error for an invalid one states the limit")
+    @Test("a 64-character zone name fits into the gossip tags, and the error for a longer name states that limit")
     func zone() async throws {
         let longest = String(repeating: "z", count: 64)
         let node = try NodeOptions.parse(["--replicas=1", "--zone=\(longest)", "--data=/d"]).configuration
@@ -99,7 +99,7 @@ struct ReplicaOptionsTests {
         }
     }
 
-    @Test("replication settings are refused if they have no effect, or if gossip or links are off")
+    @Test("--zone and --without-replica are refused without replication, as is --replicas without gossip or links")
     func conflicts() throws {
         #expect(try Self.problems("--replicas", "1") == [])
         #expect(try Self.problems("--replicas", "0", "--zone", "a", "--without-replica", "degrade") == [])

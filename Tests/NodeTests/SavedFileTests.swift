@@ -47,7 +47,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a settings file is read in every encoding and with any line ends", arguments: forms)
+    @Test("a settings file can be read in UTF-8 or UTF-16, with Unix or Windows line endings", arguments: forms)
     func settings(form: Form) async throws {
         try await Self.withFile(form.bytes("name: first\n# Grüße\nmqtt:\n  port: \"1893\"\ndata: /srv/Büro\n")) {
             path in
@@ -64,7 +64,10 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a key file in either format is read in every encoding and with any line ends", arguments: forms)
+    @Test(
+        "a plain or JSON cluster key file can be read in UTF-8 or UTF-16, with Unix or Windows line endings",
+        arguments: forms
+    )
     func keys(form: Form) async throws {
         let keys = [KeyRing.Key.random(), KeyRing.Key.random()]
         let texts = keys.map(\.base64)

@@ -7,7 +7,7 @@ import Testing
 struct SettingCatalogueTests {
     private static func catalogue() throws -> SettingCatalogue { try SettingCatalogue.standard.get() }
 
-    @Test("every setting has the name of its flag")
+    @Test("every setting has a command-line flag of the same name")
     func names() throws {
         let help = NodeOptions.helpMessage(columns: 1000)
         for setting in try Self.catalogue().settings {

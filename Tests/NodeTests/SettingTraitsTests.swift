@@ -25,7 +25,7 @@ struct SettingTraitsTests {
         #expect(Set(SettingsComparison.reportOrder).subtracting(catalogue.traits.sameOnAllNodes).isEmpty)
     }
 
-    @Test("a reload leaves added, changed and removed settings alone unless they are reloadable")
+    @Test("a reload ignores the addition, change or removal of a setting that requires a restart")
     func restartOnly() throws {
         let reloaded = try Self.reload(
             from: "max-packet-size: 1024\nretain: false\nmax-sessions: 5\n",

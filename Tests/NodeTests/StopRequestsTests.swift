@@ -14,7 +14,7 @@ struct StopRequestsTests {
         return requests
     }
 
-    @Test("a signal makes a node exit at once if no other node knows it yet")
+    @Test("a stop signal makes a starting node exit at once if no other node knows of the node yet")
     func starting() {
         var requests = StopRequests()
         #expect(requests.onSignal(now: Self.seconds(1)) == .exit)

@@ -61,7 +61,7 @@ struct ImportPlanTests {
         #expect(split.roles.map(\.role.read) == [[], [], [], ["a/b"]])
     }
 
-    @Test("imported deny rules are broadened to whole topic filters, and each change is reported")
+    @Test("a mosquitto deny rule with no exact equivalent is imported as a broader rule, and the change is reported")
     func denials() throws {
         let plan = try self.convert(
             ["!subscribePattern #", "!subscribeLiteral $share/g/a", "!publishClientSend b/x#/c"],
@@ -81,7 +81,7 @@ struct ImportPlanTests {
         #expect(newer.roles[1].role == DirectoryRole(write: ["a/%u"], deny: ["b/%c"]))
     }
 
-    @Test("imported clients keep their restrictions, and a mosquitto role named anonymous is renamed")
+    @Test("imported users keep their client ID and disabled state, and a mosquitto role named anonymous is renamed")
     func clients() throws {
         let plan = try ImportPlan.parse(
             """
@@ -170,7 +170,7 @@ struct DirectoryImporterTests {
     }
 
     @Test(
-        "if a role already exists with different rules, user import skips existing users and refuses new ones",
+        "if an imported role already exists with other rules, its new users are refused and existing ones skipped",
         arguments: [false, true]
     )
     func differingRole(isDryRun: Bool) throws {

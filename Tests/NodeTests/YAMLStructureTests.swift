@@ -10,7 +10,7 @@ struct YAMLStructureTests {
         ConfigurationFile.read(yaml, path: "f", try SettingCatalogue.standard.get())
     }
 
-    @Test("a YAML alias refers to the last complete node with its anchor")
+    @Test("if a YAML anchor is defined several times, an alias refers to the latest definition that is complete")
     func alias() throws {
         let layer = try Self.read("name: &a n1\njoin: &a [*a, &a n2, *a]")
         #expect(layer.problems == [])
@@ -31,7 +31,7 @@ struct YAMLStructureTests {
         #expect(try Self.read(yaml).problems == [problem])
     }
 
-    @Test("the YAML merge key is treated as an unknown setting")
+    @Test("the YAML merge key << is reported as an unknown setting")
     func merge() throws {
         #expect(
             try Self.read("<<: {name: a}").problems.first?.hasPrefix("f line 1: unknown setting <<-name") == true
@@ -43,7 +43,10 @@ struct YAMLStructureTests {
         #expect(try YAMLComposer.compose(#""a\0b""#)?.scalar?.string == "a\0b")
     }
 
-    @Test("very deep YAML nesting is refused in every syntax", arguments: ["[", "{a: ", "- ", "? "])
+    @Test(
+        "YAML with 100,000 levels of nesting is refused, in both flow and block style",
+        arguments: ["[", "{a: ", "- ", "? "]
+    )
     func deep(opening: String) throws {
         #expect(try Self.read(String(repeating: opening, count: 100_000)).problems == [Self.tooMuch])
     }

@@ -32,7 +32,7 @@ struct EncoderTests {
     }
 
     @Test(
-        "a PUBLISH written from its parts decodes to the expected packet",
+        "a PUBLISH encoded from a separate header, topic, properties and payload decodes to the expected packet",
         arguments: ProtocolVersion.allCases,
         QoS.allCases
     )
@@ -88,7 +88,7 @@ struct EncoderTests {
         #expect(Array(buffer: buffer) == bytes("30 04 0001 61 61"))
     }
 
-    @Test("a PUBLISH above the maximum packet size is not written")
+    @Test("the encoder writes nothing for a PUBLISH that exceeds the largest packet size that MQTT allows")
     func tooLarge() {
         // The payload claims a length that its memory does not have. This is safe because the size is checked before
         // any copy.
@@ -102,7 +102,7 @@ struct EncoderTests {
     }
 
     @Test(
-        "the fast path for acknowledgements matches the general encoder",
+        "the encoder's fast path writes the same bytes as its general path for PUBACK, PUBREC, PUBREL and PUBCOMP",
         arguments: ProtocolVersion.allCases,
         AckKind.allCases
     )
@@ -115,7 +115,10 @@ struct EncoderTests {
         }
     }
 
-    @Test("the fast path for other short packets matches the general encoder", arguments: ProtocolVersion.allCases)
+    @Test(
+        "the encoder's fast path writes the same bytes as its general path for short packets such as CONNACK",
+        arguments: ProtocolVersion.allCases
+    )
     func shortPackets(_ version: ProtocolVersion) throws {
         func check(_ packet: Packet, _ write: (inout ByteBuffer) -> Void) throws {
             var buffer = ByteBuffer()
@@ -149,7 +152,7 @@ struct EncoderTests {
         }
     }
 
-    @Test("an MQTT 3 CONNACK gets the return code closest to the reason code")
+    @Test("an MQTT 5 reason code is encoded as the closest return code in an MQTT 3 CONNACK")
     func returnCodes() throws {
         for (reason, code) in [(ReasonCode.serverBusy, 3), (.banned, 5), (.badAuthenticationMethod, 4)] {
             let output = try ProtocolTests.encode(.connAck(ConnAck(sessionPresent: false, reason: reason)), .v311)

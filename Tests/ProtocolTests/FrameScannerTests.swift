@@ -26,7 +26,7 @@ struct FrameScannerTests {
         #expect(try scan(bytes(hex)) == nil)
     }
 
-    @Test("a remaining length of five bytes is refused at its fourth byte")
+    @Test("a Remaining Length field longer than four bytes is refused as soon as its fourth byte is read")
     func longLength() {
         let error = outcome { () throws(ProtocolError) in try scan(bytes("30 80 80 80 80")) }.error
         #expect(error?.reason == .malformedPacket)

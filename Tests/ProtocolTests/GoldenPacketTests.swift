@@ -34,7 +34,7 @@ struct GoldenPacketTests {
     }
 
     @Test(
-        "a reference packet with too small a Remaining Length violates no decoder invariant",
+        "a reference packet whose Remaining Length is too small is either refused or decoded consistently",
         arguments: GoldenPacket.all
     )
     func shortLength(_ golden: GoldenPacket) throws {
@@ -45,7 +45,10 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("a reference packet with any one byte changed violates no decoder invariant", arguments: GoldenPacket.all)
+    @Test(
+        "a reference packet with any one byte changed is either refused or decoded consistently",
+        arguments: GoldenPacket.all
+    )
     func otherBytes(_ golden: GoldenPacket) {
         for index in golden.input.indices {
             var input = golden.input
@@ -59,7 +62,7 @@ struct GoldenPacketTests {
     }
 
     @Test(
-        "a reference packet that is decoded for another version or sender violates no decoder invariant",
+        "a reference packet read with the wrong MQTT version or sender is either refused or decoded consistently",
         arguments: GoldenPacket.all
     )
     func otherSides(_ golden: GoldenPacket) {

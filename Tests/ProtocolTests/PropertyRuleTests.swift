@@ -113,7 +113,10 @@ struct PropertyRuleTests {
         return outcome { () throws(ProtocolError) in try decode(input, .v5, from: place.sender) }.error
     }
 
-    @Test("a packet accepts only the properties that table 2.4 allows in it", arguments: places)
+    @Test(
+        "each packet type accepts only the properties that table 2-4 of the MQTT 5 specification allows for it",
+        arguments: places
+    )
     func allowed(_ place: Place) {
         for sample in Self.samples {
             var content = bytes(sample.hex)

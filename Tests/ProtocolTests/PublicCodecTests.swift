@@ -121,7 +121,7 @@ struct PublicCodecTests {
         #expect(Self.encodingError(Self.publish, limit: limit)?.reason == .packetTooLarge)
     }
 
-    @Test("the encoder's limit includes every byte of the Remaining Length")
+    @Test("the encoder counts both bytes of a two-byte Remaining Length field towards the maximum packet size")
     func lengthBytes() throws {
         let packet = Packet.publish(Publish(topic: "a", payload: ByteBuffer(repeating: 0, count: 124)))
         #expect(Self.encodingError(packet, limit: 130)?.reason == .packetTooLarge)
@@ -141,7 +141,7 @@ struct PublicCodecTests {
         #expect(Self.encodingError(.connect(connect))?.reason == .malformedPacket)
     }
 
-    @Test("a packet larger than any buffer is rejected before it is copied")
+    @Test("encoding a packet with 5 GB of properties fails as too large, without copying them")
     func largerThanABuffer() {
         // The copies share one string, so 5 GB of properties need little memory.
         let text = String(repeating: "x", count: 65_535)
@@ -150,7 +150,7 @@ struct PublicCodecTests {
         #expect(Self.encodingError(.disconnect(disconnect), limit: 1 << 18)?.reason == .packetTooLarge)
     }
 
-    @Test("a payload above MQTT's own limit is rejected before it is copied")
+    @Test("encoding a PUBLISH with a 256 MiB payload fails as too large for MQTT, without copying the payload")
     func largerThanMQTTAllows() {
         // The buffer's pages are never touched, so it uses almost no physical memory.
         var payload = ByteBufferAllocator().buffer(capacity: 1 << 28)
@@ -159,7 +159,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "decoding a packet with a corrupt byte consumes input only if it returns a packet",
+        "decoding a corrupt packet advances the buffer's reader index only if a packet is returned",
         arguments: ProtocolVersion.allCases
     )
     func corruption(_ version: ProtocolVersion) throws {

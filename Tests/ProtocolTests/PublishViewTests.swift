@@ -40,7 +40,7 @@ struct PublishViewTests {
         #expect(view.dup && view.retain && view.qos == .atLeastOnce)
     }
 
-    @Test("forwarding a PUBLISH copies only the message's own properties, byte for byte")
+    @Test("forwarding a PUBLISH copies its end-to-end properties byte for byte, and omits the others")
     func forwarded() throws {
         let view = try #require(try publishView(Self.full, .v5, from: .server))
         let kept = bytes("01 01 03 0001 74 08 0003 72 2F 31 09 0002 01 02 26 0001 6B 0001 76")
@@ -48,7 +48,7 @@ struct PublishViewTests {
         #expect(Self.forwarded(Self.full, view) == kept)
     }
 
-    @Test("user properties keep their order when properties around them are not forwarded")
+    @Test("forwarding a PUBLISH keeps its user properties in order when other properties between them are removed")
     func order() throws {
         let input = bytes("30 1B 0001 61 17 02 00000001 26 0000 0001 62 23 0007 26 0000 0001 61 01 00")
         var whole = input

@@ -206,7 +206,7 @@ struct RuleTests {
         #expect(mistake("C0 80 00", .v5)?.requirement == "MQTT-1.5.5-1")
     }
 
-    @Test("MQTT 3.1 accepts DUP on a repeated request and ignores unused flags")
+    @Test("MQTT 3.1 accepts the DUP flag on PUBREL and SUBSCRIBE, and ignores unused fixed header flags")
     func repeatedRequests() {
         #expect(mistake("6A 02 0001", .v31) == nil)
         #expect(mistake("8A 06 0001 0001 61 00", .v31) == nil)
@@ -224,12 +224,15 @@ struct RuleTests {
         #expect(mistake("10 0F 0004 4D 51 54 54 05 42 0000 00 0000 0000", .v5) == nil)
     }
 
-    @Test("before MQTT 5 a filter that begins with $share is like any other")
+    @Test("before MQTT 5, the decoder validates a filter that begins with $share as an ordinary topic filter")
     func shareBeforeVersion5() {
         #expect(mistake("82 0C 0001 0007 24 73 68 61 72 65 2F 00", .v311) == nil)
     }
 
-    @Test("every packet type is refused from the side that may not send it", arguments: PacketType.allCases)
+    @Test(
+        "a server-only packet type from a client, or a client-only packet type from a server, is a protocol error",
+        arguments: PacketType.allCases
+    )
     func senders(_ type: PacketType) {
         for sender in [Sender.client, .server] where !type.isAllowed(from: sender) {
             #expect(mistake(String(type.firstByte, radix: 16) + "00", .v5, from: sender)?.reason == .protocolError)

@@ -84,7 +84,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a filter matches the topics that section 4.7 requires",
+        "topic filters match the topics that section 4.7 of the MQTT specification says they match",
         arguments: [
             ("a", "a"), ("a/b", "a/b"), ("#", "a"), ("#", "a/b/c"), ("#", "/"), ("+", "a"), ("+/+", "/x"), ("/+", "/x"),
             ("sport/tennis/player1/#", "sport/tennis/player1"),
@@ -102,7 +102,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a filter does not match the topics that section 4.7 excludes",
+        "topic filters do not match the topics that section 4.7 of the MQTT specification excludes",
         arguments: [
             ("a", "b"), ("a", "A"), ("a", "a/"), ("a/", "a"), ("/a", "a"), ("+", "/x"), ("sport/+", "sport"),
             ("sport/tennis/+", "sport/tennis/player1/ranking"), ("#", "$SYS/a"),

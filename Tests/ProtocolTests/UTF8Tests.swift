@@ -40,7 +40,7 @@ struct UTF8Tests {
         }
     }
 
-    @Test("control characters and noncharacters in a topic are reported at every position")
+    @Test("a control character or Unicode noncharacter is detected at any position in a topic name")
     func disallowedCharacters() {
         let planes = (0...16).flatMap { (plane: UInt32) in (0xFFFC...0xFFFF).map { plane << 16 | $0 } }
         let values: [UInt32] = Array(1...0x100) + Array(0xFDC0...0xFDFF) + [0x7FF, 0x800, 0xFEFF, 0x1F600] + planes

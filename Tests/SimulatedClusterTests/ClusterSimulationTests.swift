@@ -115,7 +115,7 @@ struct ClusterSimulationTests {
         #expect(tally.excesses(for: profile) == [])
     }
 
-    @Test("with two replicas, nothing is lost if the first replica node dies after any packet of a failover")
+    @Test("with two replicas, no message is lost if the first replica node also dies at any point during a failover")
     func secondDeath() throws {
         // Each seed runs several hundred clusters.
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
@@ -133,7 +133,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("sessions that migrate while a node dies receive its clients' wills before their next messages")
+    @Test("a session that migrates while a node dies gets the will of that node's client before its later messages")
     func migratesAtDeath() throws {
         for seed in Self.seeds {
             let simulation = try ClusterSimulation(seed: seed, profile: .crashes, migratesAtDeath: true)

@@ -6,7 +6,7 @@ import Testing
 @Suite("Seeds of the simulated cluster that have failed", .enabled(if: TestEnvironment.isFull))
 struct RegressionSeedTests {
     @Test(
-        "seeds that once failed meet the delivery guarantees and the limits on anomalies",
+        "simulations with seeds that once failed now meet the delivery guarantees and stay within the anomaly limits",
         arguments: [
             // A stalled node read an abandoned CONNECT, and was then declared dead.
             (.pauses, 514_655_187),

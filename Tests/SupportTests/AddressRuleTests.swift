@@ -5,7 +5,7 @@ import Testing
 @Suite("Private and public addresses")
 struct AddressRuleTests {
     @Test(
-        "loopback, private, shared and link-local addresses count as private",
+        "loopback, link-local, carrier-grade NAT and private network addresses are classified as private",
         arguments: [
             "127.0.0.1", "127.8.9.1", "10.0.0.1", "10.255.0.1", "172.16.0.1", "172.31.255.1", "192.168.1.1",
             "169.254.1.1", "100.64.0.1", "100.127.1.1", "::1", "fe80::1", "febf::1", "fc00::1", "fdff::1",

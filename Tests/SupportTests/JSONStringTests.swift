@@ -3,7 +3,7 @@ import Testing
 
 @Suite("JSON strings")
 struct JSONStringTests {
-    @Test("a JSON string escapes quotes, backslashes and control characters in the requested style")
+    @Test("JSON quoting escapes quotes, backslashes and control characters, optionally with uppercase or short escapes")
     func quoted() {
         let text = "\"\\\n\u{1B}/é"
         #expect(text.quotedJSON() == #""\"\\\u000a\u001b/é""#)

@@ -21,7 +21,7 @@ struct LEB128Tests {
         #expect(complete == value && offset == bytes.count)
     }
 
-    @Test("padded, overlong and oversized LEB128 numbers are rejected")
+    @Test("a LEB128 number is rejected if it is not in its shortest form, has too many bytes or exceeds 64 bits")
     func malformed() {
         func read(_ bytes: [UInt8], bytesMax: Int = LEB128.bytesMax) throws -> UInt64? {
             var offset = 0

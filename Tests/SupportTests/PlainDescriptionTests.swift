@@ -54,12 +54,12 @@ struct PlainDescriptionTests {
         }
     }
 
-    @Test("the plain description of a self-describing error is that error's own description")
+    @Test("an error that provides its own description is displayed with that description unchanged")
     func otherError() {
         #expect(plainDescription(of: DescribedError()) == "line 3 is invalid")
     }
 
-    @Test("a promoted replica's internal node name is displayed as its primary's name plus (promoted replica)")
+    @Test("a promoted replica is displayed as 'NAME (promoted replica)', where NAME is the name of its primary")
     func nodeNames() {
         #expect("gw3~my6eifrp~71jwt9".nodeDisplayName == "gw3 (promoted replica)")
         #expect("a~b~my6eifrp~71jwt9".nodeDisplayName == "a~b (promoted replica)")

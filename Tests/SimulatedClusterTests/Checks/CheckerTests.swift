@@ -50,7 +50,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker tolerates a duplicate from a merge only without replicas and soon after a fault",
+        "the checker tolerates a duplicate after a session merge only if replication is off and a node just restarted",
         arguments: [false, true],
         [false, true]
     )
@@ -66,7 +66,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker tolerates a QoS 1 duplicate only if the crash closely followed the first delivery",
+        "the checker tolerates a QoS 1 duplicate after a node crash only if the first delivery was just before it",
         arguments: [false, true]
     )
     func crash(isEarly: Bool) throws {
@@ -79,7 +79,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker lets a resent message overtake earlier ones only if its publisher reconnected to another process",
+        "the checker lets a resent message overtake earlier ones only if its publisher reconnected to another broker",
         arguments: [false, true]
     )
     func retransmission(hasMigrated: Bool) throws {
@@ -95,7 +95,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker lets a message overtake a will only if it has QoS 0 and goes to a shared subscription",
+        "the checker lets a message overtake its client's earlier will only at QoS 0 on a shared subscription",
         arguments: [false, true],
         [false, true]
     )
@@ -110,7 +110,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker tolerates a QoS 2 duplicate after an unreplicated crash only if PUBREL was outstanding",
+        "the checker tolerates a QoS 2 duplicate after a node without replicas crashes only if PUBREL was pending",
         arguments: [false, true]
     )
     func unfinishedExchange(isUnfinished: Bool) throws {
@@ -130,7 +130,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker tolerates a second will after an abandoned CONNECT only in a partition with a promoted replica",
+        "the checker tolerates a duplicate will only if a CONNECT went unanswered during a partition with a failover",
         arguments: ["presumed", "connected", "linked", "not promoted", "no will"]
     )
     func presumedWill(variant: String) throws {
@@ -173,20 +173,20 @@ struct CheckerTests {
         return tally
     }
 
-    @Test("duplicates of a burst that was acknowledged just before a crash count as one incident")
+    @Test("the checker counts the duplicates of a burst acknowledged just before a crash as one incident")
     func burst() throws {
         let tally = try self.repeatQueue(secondsBeforeCrash: 0.5)
         #expect(tally.excesses(for: .all) == [])
         #expect(tally.report(for: .all).contains("newSession incidents=1 "))
     }
 
-    @Test("the checker fails a run that delivers a whole queue twice, even shortly after a fault")
+    @Test("the checker fails a run that delivers a queue again although it was acknowledged well before a crash")
     func repeatedQueue() throws {
         let excesses = try self.repeatQueue(secondsBeforeCrash: 1.5).excesses(for: .all)
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
     }
 
-    @Test("the checker fails a run that repeats the messages of one incident more than once")
+    @Test("the checker fails a run in which a single crash causes the same messages to be delivered three times")
     func repeatedBurst() throws {
         let excesses = try self.repeatQueue(secondsBeforeCrash: 0.5, copies: 2).excesses(for: .all)
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
@@ -216,7 +216,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker lets messages overtake a backlog only if its session migrates during the network partition",
+        "the checker lets messages overtake a partitioned node's backlog only if the subscriber migrated meanwhile",
         arguments: ["migrated", "stayed", "migrated later", "other partition"]
     )
     func forwardedBacklog(variant: String) throws {
@@ -233,7 +233,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker excuses a loss in a resumed older session only if the publisher's node never knew that session",
+        "the checker excuses a message loss if the client resumes an old session that the publisher's node never knew",
         arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
     )
     func olderSession(variant: String) throws {

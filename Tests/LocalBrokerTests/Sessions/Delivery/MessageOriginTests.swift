@@ -30,7 +30,7 @@ struct MessageOriginTests {
 
     // MARK: Values
 
-    @Test("a message record's origin survives a round trip, and is omitted unless keepsOrigin is set")
+    @Test("a message's origin is read back from its record unchanged, and is left out if keepsOrigin is false")
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()
@@ -64,7 +64,7 @@ struct MessageOriginTests {
         #expect(records != plain)
     }
 
-    @Test("a resent QoS 2 message is recognized by client, packet identifier and node, unless the identifier was freed")
+    @Test("a resent QoS 2 message is matched to its original unless its packet identifier became free in between")
     func taken() throws {
         var taken = TakenMessages()
         taken.note(self.first(batch: 10))
@@ -88,7 +88,7 @@ struct MessageOriginTests {
         #expect(number(7, after: 0, 6) == 0)
     }
 
-    @Test("after a failover, a resent QoS 2 message is matched to the last replication batch that freed its ID")
+    @Test("after a failover, a resent QoS 2 message is tagged with the batch in which its identifier last became free")
     func freed() {
         var freed = FreedIdentifiers(after: 3)
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
@@ -130,7 +130,10 @@ struct MessageOriginTests {
         #expect(unknown.retransmittedMessage(4) == nil)
     }
 
-    @Test("ended sessions do not evict the freed identifiers of other sessions", arguments: [false, true])
+    @Test(
+        "a replica still remembers when a QoS 2 packet identifier became free after many other sessions have ended",
+        arguments: [false, true]
+    )
     func endedSessions(removesAllRows: Bool) {
         var freed = FreedIdentifiers(after: 0)
         freed.note(.delete(.receipt(session: 1, packetID: 5)), in: 2)
@@ -170,7 +173,7 @@ struct MessageOriginTests {
     }
 
     @Test(
-        "a message that a peer redirects after a failover is delivered to a QoS 1 subscriber, but not at QoS 0",
+        "a message that a peer redirects after a failover reaches a QoS 1 subscriber, but not a QoS 0 subscriber",
         arguments: [QoS.atMostOnce, .atLeastOnce]
     )
     func redirected(qos: QoS) async throws {

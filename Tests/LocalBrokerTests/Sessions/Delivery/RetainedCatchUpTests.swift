@@ -121,7 +121,7 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("a subscriber that gets an outdated value after the current retained one gets the current one again, once")
+    @Test("the current retained message is sent once more to a subscriber that received an older one after it")
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)
@@ -144,7 +144,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("redelivering a retained value does not suppress another payload with the same topic and timestamp")
+    @Test("two retained messages with the same topic and timestamp but different payloads are both delivered")
     func equalTimestamps() throws {
         let bench = try Bench()
         bench.repair("b", counter: 2)
@@ -200,7 +200,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == "stored")
     }
 
-    @Test("a superseded will is not sent, and does not hide the next will with the same payload")
+    @Test("a superseded retained will is not delivered, but a later connection's will with the same payload is")
     func supersededWill() throws {
         let bench = try Bench()
         bench.publish("online", counter: 2)
@@ -211,7 +211,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["offline"], afterSeconds: 3)
     }
 
-    @Test("a recovered queued message does not restore a retained topic whose deletion may have been forgotten")
+    @Test("a retained message recovered from a queue is delivered but not stored if its topic has no retained entry")
     func forgottenTopic() throws {
         let bench = try Bench()
         bench.recover("old", counter: 2)
@@ -219,7 +219,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("a recovered queued message is not delivered again when the retained store catches up")
+    @Test("a retained message delivered from a recovered queue is not sent again when the retained store receives it")
     func lateStore() throws {
         let bench = try Bench()
         bench.publish("old", counter: 2)

@@ -69,7 +69,7 @@ struct RetainedDeliveryTests {
     }
 
     @Test(
-        "many retained messages reach a client with a small window once each, even across a reconnect"
+        "a client with Receive Maximum 2 gets each of 300 retained messages once, even if it reconnects midway"
     )
     func many() async throws {
         try await TestBroker.run { broker in
@@ -106,7 +106,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("after UNSUBACK, no further retained messages are queued")
+    @Test("a client that unsubscribes while receiving retained messages gets only those that were already queued")
     func unsubscribe() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p", .v311)
@@ -132,7 +132,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("if the retained store is full, MQTT 5 messages at QoS 1 and 2 are refused, and others are only delivered")
+    @Test("a full retained store refuses MQTT 5 QoS 1 and 2 messages; other messages are delivered but not retained")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")
@@ -184,7 +184,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a deletion never gets the same timestamp as a concurrent message from another node")
+    @Test("retained deletions get odd timestamps and retained messages get even ones, so that the two never tie")
     func deletionsAndMessages() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -67,7 +67,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a share group member gets messages with its own QoS and subscription identifier, and no retained ones")
+    @Test("a shared subscription applies its maximum QoS and subscription identifier, and gets no retained messages")
     func options() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -88,7 +88,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("an offline member is skipped while another is online, and queues messages otherwise")
+    @Test("messages are queued for an offline share group member only while no other member is online")
     func offline() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -112,7 +112,10 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a member's unacknowledged messages go to another member when its session ends", arguments: [true, false])
+    @Test(
+        "a share group member's unacknowledged messages go to another member when its session ends",
+        arguments: [true, false]
+    )
     func redistributed(isAborted: Bool) async throws {
         try await TestBroker.run { broker in
             let leaver = try await broker.connect("leaver") { $0.receiveMaximum = 2 }
@@ -131,7 +134,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("when a member leaves, its queued QoS 2 messages are reassigned but not those in flight [MQTT-4.8.2-5]")
+    @Test("when a share group member leaves, only its unsent QoS 2 messages go to another member [MQTT-4.8.2-5]")
     func exactlyOnce() async throws {
         try await TestBroker.run { broker in
             let leaver = try await broker.connect("leaver") { $0.receiveMaximum = 1 }
@@ -164,7 +167,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("an unsubscribed member gets no new messages, but still receives those in its queue")
+    @Test("a client that unsubscribes from a share group gets no new messages, but still gets those already queued")
     func unsubscribed() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", isPersistent: true) { $0.receiveMaximum = 1 }
@@ -182,7 +185,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("an MQTT 3 client's malformed shared filter is refused")
+    @Test("an MQTT 3 client's subscription to a malformed $share filter is refused")
     func malformed() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", .v311)

@@ -87,7 +87,7 @@ struct JobQueueTests {
     }
 
     @Test(
-        "after a failover, a will is delayed by 1.5 times the keep alive, within one to ten minutes",
+        "after a failover, a will is delayed by 1.5 keep-alive intervals, but at least 1 and at most 10 minutes",
         arguments: [(0, 600), (5, 60), (60, 90), (400, 600), (65_535, 600)] as [(UInt16, UInt32)]
     )
     func willDelay(keepAlive: UInt16, seconds: UInt32) {

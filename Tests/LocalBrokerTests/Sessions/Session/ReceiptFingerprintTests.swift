@@ -17,7 +17,7 @@ struct ReceiptFingerprintTests {
         return set
     }
 
-    @Test("QoS 2 exchanges that a reconnected client does not resume are abandoned once it sends PUBREL for a new one")
+    @Test("after a reconnect, a PUBREL for a new QoS 2 message marks the exchanges not yet resumed as abandoned")
     func abandonedAfterRelease() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -30,7 +30,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("a reconnected client that reuses a QoS 2 identifier for a new message abandons its other old exchanges")
+    @Test("after a reconnect, reusing a QoS 2 identifier for a new message marks the other old exchanges as abandoned")
     func abandonedAfterReuse() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -40,7 +40,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("a session image preserves the fingerprints of unreleased QoS 2 messages")
+    @Test("a session image preserves the fingerprints of QoS 2 messages that await PUBREL")
     func migration() throws {
         var state = SessionState()
         state.fingerprints = ReceiptFingerprints([1: 7, 65_535: .max])
@@ -52,7 +52,7 @@ struct ReceiptFingerprintTests {
     }
 
     @Test(
-        "the fingerprints of unreleased QoS 2 messages are stored with each batch, and deleted after release",
+        "the fingerprint of a received QoS 2 message is kept in storage until its PUBREL arrives",
         arguments: 1...20
     )
     func storage(seed: UInt64) {

@@ -38,7 +38,7 @@ struct SentAtOnceTests {
     }
 
     @Test(
-        "a session's queue keeps its order and counts when immediately sent and queued messages are mixed",
+        "a session queue's order and message counts stay correct when some messages are sent at once and others wait",
         arguments: 1...20 as ClosedRange<UInt64>
     )
     func mixed(seed: UInt64) {
@@ -79,7 +79,7 @@ struct SentAtOnceTests {
     }
 
     @Test(
-        "a message in flight is kept in memory only if it may be resent, but always counts against limits",
+        "a message in flight always counts towards the queue's size, but stays in memory only if it may be resent",
         arguments: [(false, "t", false), (true, "t", true), (false, "$share/g/t", true)]
     )
     func memory(isPersistent: Bool, filter: String, isHeld: Bool) async throws {

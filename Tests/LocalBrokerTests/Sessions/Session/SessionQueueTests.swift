@@ -37,7 +37,7 @@ struct SessionQueueTests {
     }
 
     @Test(
-        "a stored queue with a backlog stops searching its messages in flight once a gap in their identifiers has left"
+        "a stored queue stops checking for packet identifier collisions once those in flight are consecutive again"
     )
     func closedGap() {
         var queue = self.queue((1...8).map(String.init))
@@ -98,7 +98,7 @@ struct SessionQueueTests {
         #expect(self.send(&queue, window: 2).map(\.payload) == ["3"])
     }
 
-    @Test("a persistent QoS 2 message and those after it are not sent until it is stored")
+    @Test("a persistent session's QoS 2 message is not sent until it is stored, and later messages wait behind it")
     func storedThrough() {
         var queue = SessionQueue()
         for (number, qos) in [(UInt64(10), QoS.atLeastOnce), (20, .exactlyOnce), (30, .atLeastOnce)] {
@@ -138,7 +138,7 @@ struct SessionQueueTests {
     }
 
     @Test(
-        "an identifier that wraps around after many drops is not reused while it is in flight",
+        "when dropped messages make packet identifiers wrap around, an identifier still in flight is not reused",
         .enabled(if: TestEnvironment.isFull)
     )
     func gaps() {
@@ -160,7 +160,7 @@ struct SessionQueueTests {
         }
     }
 
-    @Test("out-of-order PUBACKs free the send window at once, but free memory only when the oldest message is done")
+    @Test("out-of-order PUBACKs free the send window at once, but free memory only after the oldest message's PUBACK")
     func outOfOrder() {
         var queue = self.queue(["1", "2", "3"])
         _ = self.send(&queue)
@@ -173,7 +173,7 @@ struct SessionQueueTests {
         #expect(queue.byteCount == 0)
     }
 
-    @Test("an acknowledgement for an unknown identifier or of the wrong type is refused")
+    @Test("a session queue refuses an acknowledgement that has an unknown packet identifier or the wrong packet type")
     func wrongAcknowledgement() {
         var queue = self.queue(["1"])
         #expect(queue.onAck(1) == false)
@@ -185,7 +185,7 @@ struct SessionQueueTests {
         #expect(queue.onAck(1) == false)
     }
 
-    @Test("a session queue reports the acknowledgement type that it expects when a message gets the wrong one")
+    @Test("given an acknowledgement of the wrong type, a session queue reports which type it expected")
     func kindDue() {
         var queue = self.queue(["1"])
         for payload in ["2", "3", "4"] {
@@ -204,7 +204,7 @@ struct SessionQueueTests {
         #expect(kinds.map { queue.kindDue(insteadOf: $0, 3) } == [nil, nil, nil], "it is finished")
     }
 
-    @Test("a message that still awaits retransmission expects no acknowledgement")
+    @Test("after a reconnect, a session queue expects no acknowledgement for a message that it has not yet resent")
     func kindDueAfterReconnect() {
         var queue = self.queue(["1", "2"])
         _ = self.send(&queue)
@@ -228,7 +228,7 @@ struct SessionQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("after a reconnect, all unfinished messages are retransmitted in order, with their state")
+    @Test("after a reconnect, unfinished QoS 2 exchanges resume in order, each at the step that it had reached")
     func redelivery() {
         var queue = self.queue(["1", "2", "3", "4"], qos: .exactlyOnce)
         _ = self.send(&queue, window: 3)
@@ -256,7 +256,7 @@ struct SessionQueueTests {
         return again
     }
 
-    @Test("retransmissions respect a smaller window after a reconnect, and precede new messages")
+    @Test("after a reconnect, retransmissions stay within a smaller send window and precede new messages")
     func smallerWindow() {
         var queue = self.queue(["1", "2", "3", "4", "5"])
         _ = self.send(&queue, window: 4)
@@ -282,7 +282,7 @@ struct SessionQueueTests {
         #expect(queue.unfinishedCount == 1)
     }
 
-    @Test("a message that is skipped instead of sent is not counted as in flight")
+    @Test("a queued message that could not be sent is not counted as in flight, and the next message is sent")
     func skipped() {
         var queue = self.queue(["1", "2"])
         queue.sendNext { _, _ in false }
@@ -307,7 +307,7 @@ struct SessionQueueTests {
         #expect(self.send(&queue, window: 10).isEmpty == false)
     }
 
-    @Test("identifiers wrap from 65535 to 1 and stay unique among messages in flight")
+    @Test("packet identifiers wrap from 65535 to 1 and stay unique among messages in flight")
     func wrap() {
         var queue = SessionQueue()
         var last: UInt16 = 0
@@ -322,7 +322,9 @@ struct SessionQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("after a session changes shards, its old queue precedes the messages that arrived during the transfer")
+    @Test(
+        "after a session changes shards, messages queued earlier are sent before those that arrived during the change"
+    )
     func joining() {
         var old = self.queue(["1", "2"])
         _ = self.send(&old, window: 1)
@@ -331,7 +333,7 @@ struct SessionQueueTests {
         #expect(self.send(&old).map(\.payload) == ["2", "3"])
     }
 
-    @Test("dropping the oldest messages spares those in flight, and sending continues with the next one")
+    @Test("dropping a queue's oldest messages spares those in flight, and the remaining messages are sent in order")
     func dropOldest() {
         var queue = self.queue(["1", "2", "3", "4", "5"])
         #expect(self.send(&queue, window: 1).map(\.payload) == ["1"])
@@ -349,7 +351,7 @@ struct SessionQueueTests {
         #expect(queue.dropOldestWaiting() == false)
     }
 
-    @Test("memory stays bounded when messages are dropped endlessly behind one in flight")
+    @Test("a queue's memory stays bounded if it keeps dropping messages while its first message is unacknowledged")
     func dropWithoutEnd() {
         var queue = self.queue(["first"])
         _ = self.send(&queue)
@@ -364,7 +366,7 @@ struct SessionQueueTests {
         #expect(queue.onAck(1) == true)
     }
 
-    @Test("under random operations, messages are sent in order and memory is released")
+    @Test("under random operations, a session queue sends messages in order and holds no bytes once it is empty")
     func random() {
         var generator = SplitMix64(seed: 7)
         var queue = SessionQueue()

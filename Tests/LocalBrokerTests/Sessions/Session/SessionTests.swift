@@ -71,7 +71,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a retransmission that exceeds the new maximum packet size is skipped as if delivered")
+    @Test("a message is discarded instead of resent if the client reconnects with too small a Maximum Packet Size")
     func smallerPacketSize() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -89,7 +89,7 @@ struct SessionTests {
         }
     }
 
-    @Test("clean start drops subscriptions and messages")
+    @Test("a clean start discards the previous session's subscriptions and queued messages")
     func cleanStart() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -214,7 +214,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a session ends when its expiry has passed, and its routes with it")
+    @Test("an offline session and its routes are removed when its Session Expiry Interval has passed")
     func expiry() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.sessionExpiryInterval = 1 }

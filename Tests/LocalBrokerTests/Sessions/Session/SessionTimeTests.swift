@@ -162,7 +162,7 @@ struct SessionTimeTests {
     }
 
     @Test(
-        "a client is disconnected 1.5 keep-alive intervals after its last packet, whenever that came",
+        "a client is disconnected 1.5 keep-alive intervals after its last packet, regardless of when it was sent",
         arguments: [1, 3, 60] as [UInt16]
     )
     func silence(keepAlive: UInt16) throws {

@@ -100,7 +100,7 @@ struct StoredSessionTests {
 
     enum End: CaseIterable { case cleanStart, expiryZero, noExpiry, expired, expiredWhileStopped }
 
-    @Test("an ended session is not restored", arguments: End.allCases)
+    @Test("a session that has ended is not restored after a restart", arguments: End.allCases)
     func ended(end: End) async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -152,7 +152,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("after a crash, the session expiry runs from the next start")
+    @Test("if a client was connected when the broker crashed, its session expiry is counted from the restart")
     func expiryAfterCrash() async throws {
         let storage = MemoryStorage()
         let session = Stored.Session(
@@ -172,7 +172,7 @@ struct StoredSessionTests {
         #expect(stored.disconnectedAt >= start)
     }
 
-    @Test("session numbers are not reused after a restart")
+    @Test("a session created after a restart does not reuse the internal number of a stored session")
     func freshNumbers() async throws {
         let storage = MemoryStorage()
         for id in ["a", "b"] {
@@ -242,7 +242,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("SUBACK is sent once a failing storage recovers")
+    @Test("while storage writes fail, SUBACK is withheld, and it is sent once the subscription is stored")
     func storageBack() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

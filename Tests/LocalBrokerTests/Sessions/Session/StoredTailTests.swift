@@ -52,7 +52,7 @@ struct StoredTailTests {
 
     // MARK: The order
 
-    @Test("messages beyond the memory limit are kept only in storage, and are delivered in order")
+    @Test("queued messages beyond a queue's memory limit are kept only in storage, and are delivered in order")
     func order() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -153,7 +153,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a connected client's queue may use more memory, and shrinks when it disconnects")
+    @Test("a queue keeps more messages in memory while its client is connected, and fewer after it disconnects")
     func connected() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage) { $0.queueMemoryBytes = 64 }) { broker async throws in

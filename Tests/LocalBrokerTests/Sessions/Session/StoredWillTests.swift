@@ -60,7 +60,10 @@ struct StoredWillTests {
         }
     }
 
-    @Test("with replication, the client ID of a will is stored even for a clean session", arguments: [false, true])
+    @Test(
+        "with replication, a client that has a will gets a stored session record even if its session is clean",
+        arguments: [false, true]
+    )
     func client(isConnectedFirst: Bool) async throws {
         let storage = MemoryStorage()
         var left = storage

@@ -23,7 +23,7 @@ struct WillTests {
         return client
     }
 
-    @Test("a connection that breaks publishes the will", arguments: [ProtocolVersion.v31, .v311, .v5])
+    @Test("a client's will is published when its connection breaks", arguments: [ProtocolVersion.v31, .v311, .v5])
     func abort(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -45,7 +45,7 @@ struct WillTests {
         }
     }
 
-    @Test("a normal DISCONNECT discards the will, and one with reason 0x04 publishes it")
+    @Test("a normal DISCONNECT discards the will, and a DISCONNECT with reason code 0x04 publishes it")
     func disconnect() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -58,7 +58,7 @@ struct WillTests {
         }
     }
 
-    @Test("a protocol error publishes the will")
+    @Test("a client's will is published when it is disconnected for a protocol error")
     func protocolError() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -85,7 +85,7 @@ struct WillTests {
         }
     }
 
-    @Test("a delayed will is published when its session ends, by expiry, disconnect or a clean start")
+    @Test("a delayed will is published early if its session expires, ends with the connection or is discarded")
     func sessionEnd() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -122,7 +122,7 @@ struct WillTests {
         }
     }
 
-    @Test("after 1.5 keep-alive intervals without a packet, a client gets 0x8D and its will is published")
+    @Test("a client silent for 1.5 keep-alive intervals is disconnected with reason 0x8D, and its will is published")
     func keepAlive() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -134,7 +134,7 @@ struct WillTests {
         }
     }
 
-    @Test("stopping closes all clients, with 0x8B in MQTT 5, and sends their wills to the peers")
+    @Test("a stopping broker disconnects all clients (reason 0x8B in MQTT 5) and sends their wills to its peers")
     func stop() async throws {
         try await TestBroker.run { broker in
             let outlet = try await broker.attachPeer("peer")
@@ -147,7 +147,7 @@ struct WillTests {
         }
     }
 
-    @Test("if a stalled publisher closes, all its packets are still processed, including DISCONNECT")
+    @Test("if a publisher closes its connection under backpressure, all its packets are processed, even DISCONNECT")
     func stalledEnd() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)

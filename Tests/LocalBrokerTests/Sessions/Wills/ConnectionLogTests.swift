@@ -11,7 +11,7 @@ struct ConnectionLogTests {
         AcceptedConnection(client: client, epoch: epoch)
     }
 
-    @Test("pages of the connection log have each client's latest connection, and a repeated entry adds nothing")
+    @Test("the connection log lists only each client's latest connection, even if connections are recorded twice")
     func pages() {
         var log = ConnectionLog()
         let all = [self.connection(1, 10), self.connection(2, 20), self.connection(1, 30), self.connection(3, 40)]
@@ -28,7 +28,7 @@ struct ConnectionLogTests {
         #expect(decisions == [true, false, true, false, true, false])
     }
 
-    @Test("a full connection log keeps locally connected clients, and does not add an evicted entry again")
+    @Test("a full connection log evicts only other nodes' clients, and ignores an evicted entry if it arrives again")
     func evicts() {
         var log = ConnectionLog(capacityMin: 4)
         for number: UInt64 in 1...5 { log.note(self.connection(number, number), isLocal: number == 1, nowSeconds: 0) }
@@ -37,7 +37,7 @@ struct ConnectionLogTests {
         #expect(clients == [1, 4, 5])
     }
 
-    @Test("a replaced connection's will is published only if that connection was active after the new one began")
+    @Test("a replaced connection's will is published only if that connection was still active after it was replaced")
     func registry() {
         let registry = WillRegistry()
         let old = self.connection(1, 10)
@@ -52,7 +52,7 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 23)
     }
 
-    @Test("a node rejects a will that peers publish for its still connected client, but publishes the real will later")
+    @Test("a node rejects a will that a peer publishes for a still connected client, but publishes the real will later")
     func refutes() throws {
         let registry = WillRegistry()
         let open = self.connection(1, 10)
@@ -72,7 +72,7 @@ struct ConnectionLogTests {
         #expect(registry.admit(registry.close(open, lastReadSeconds: 0), isOwn: true, nowSeconds: 0))
     }
 
-    @Test("a connection that is still active after a newer one was announced is announced again with a higher epoch")
+    @Test("a connection gets a higher epoch if it is still active after a peer reports a newer one for the same client")
     func renewal() {
         let registry = WillRegistry()
         let own = self.connection(1, 10)
@@ -116,7 +116,7 @@ struct ConnectionLogTests {
         #expect(current?.mergeEpoch == 9)
     }
 
-    @Test("a will's ledger key differs by client and connection, but is the same for a presumed and a real will")
+    @Test("each connection's will has its own ledger key, which is the same if a peer only presumed the client gone")
     func ledgerKeys() {
         let connections = [self.connection(1, 1), self.connection(1, 1), self.connection(1, 2), self.connection(2, 1)]
         var ids = connections.map { MessageID(willOf: $0) }

@@ -23,7 +23,7 @@ struct WillOrderingTests {
         _ = records.withUnsafeReadableBytes { peer.broker.publishFromPeer(peer.slot, $0, stored: {}) }
     }
 
-    @Test("an in-process subscriber receives only the latest connection's will")
+    @Test("if the wills of a client's old and latest connections arrive, an in-process subscriber gets only the latest")
     func inProcess() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -39,7 +39,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a migrating session drops a will only if a newer connection superseded the will before the last marker",
+        "a migrating session drops a queued will only if the will was superseded before the last marker arrived",
         arguments: [false, true]
     )
     func migrating(isSupersededEarly: Bool) async throws {
@@ -119,7 +119,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "while a cluster member is offline, a new connection supersedes its client's wills dated in the future",
+        "while a cluster member is offline, a new connection supersedes even a future-dated will of the same client",
         arguments: [false, true]
     )
     func epochAfterRestart(isMemberAbsent: Bool) async throws {
@@ -153,7 +153,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a later connection's retained value or deletion wins against a will with a higher timestamp",
+        "a retained message or deletion wins against an earlier connection's will that has a higher timestamp",
         arguments: ["online", ""],
         [false, true]
     )
