@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The lines of a file")
 struct FileLinesTests {
-    @Test("a text file is split and trimmed at exactly the Unicode newline and whitespace characters")
+    @Test("only Unicode newlines end a text file's lines, and only Unicode whitespace is trimmed from them")
     func unicode() {
         for code in UInt32(1)...0x3100 {
             guard let scalar = Unicode.Scalar(code) else { continue }
@@ -27,7 +27,7 @@ struct FileLinesTests {
         #expect(numbers == [1, 5])
     }
 
-    @Test("a password file keeps its comments and blank lines")
+    @Test("a password file keeps its comments and blank lines when it is parsed and written back")
     func passwordFile() throws {
         let file = try PasswordFile("# a\r\n\r\nu:x\r\n \r\n# b")
         #expect(file.description == "# a\n\nu:x\n \n# b\n")

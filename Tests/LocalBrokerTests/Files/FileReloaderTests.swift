@@ -49,7 +49,7 @@ struct FileReloaderTests {
         }
     }
 
-    @Test("a changing file is read once two checks find it unchanged, or at once on a forced reload")
+    @Test("a modified file is reloaded only after it has stopped changing, unless the reload is forced")
     func written() throws {
         try self.run { reloader, path, read in
             for text in ["a", "a and", "a and more"] {

@@ -49,7 +49,7 @@ struct FileTextTests {
         }
     }
 
-    @Test("UTF-16 appended to UTF-8 is reported, as is truncated or invalid UTF-16")
+    @Test("a text file counts as corrupt if it mixes UTF-8 with UTF-16, or has truncated or invalid UTF-16")
     func mixed() {
         let appended = FileText.decode(Array("a\nb\n".utf8) + FileForm.unmarked.bytes("c:d\n"))
         #expect { try FileText.requireIntact(appended, hasComments: true) } throws: {

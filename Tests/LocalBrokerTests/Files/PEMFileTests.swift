@@ -49,7 +49,7 @@ struct PEMFileTests {
         #expect(try file.blocks[2].text() == Self.block)
     }
 
-    @Test("a key with a malformed BEGIN line does not leak into the file's description")
+    @Test("if a PEM key's BEGIN line is malformed, no key data appears in the list of the file's block labels")
     func secret() {
         let file = PEMFile("-----BEGIN PRIVATE KEY----\nMIGHAgEAMBMG\n-----END PRIVATE KEY-----\n")
         #expect(file.labels == "PRIVATE KEY")
@@ -94,7 +94,9 @@ struct PEMFileTests {
         }
     }
 
-    @Test("a TLS private key is found among other keys, in OpenSSL's own form, and in its certificate's file")
+    @Test(
+        "a TLS private key is loaded even if it is in OpenSSL format or shares a file with other keys or certificates"
+    )
     func keys() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")

@@ -103,7 +103,7 @@ struct SavedFileTests {
 
     // MARK: Secrets
 
-    @Test("a binary secret is used unchanged, even if it seems to begin with a byte order mark")
+    @Test("a binary JWT secret is used unchanged, even if it seems to begin with a byte order mark")
     func binarySecret() async throws {
         try await TestFiles.run { files in
             let random: [UInt8] = [0xFF, 0xFE] + (0..<30).map { UInt8(truncatingIfNeeded: $0 &* 37 &+ 200) }
@@ -121,7 +121,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a JWT secret that reaches the minimum length only because of its file's encoding is reported")
+    @Test("a JWT secret that is long enough only because its file is in UTF-16 is reported as too short")
     func shortSecret() async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
@@ -163,7 +163,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a private key or certificate given as a public key is reported, with the command to extract the key")
+    @Test("if a JWT key file holds a private key or certificate, the error shows how to extract the public key")
     func wrongTokenKey() async throws {
         try await TestCertificates.run { certificates in
             for (path, command) in [

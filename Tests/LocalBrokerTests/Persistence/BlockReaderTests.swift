@@ -16,7 +16,7 @@ struct BlockReaderTests {
     }
 
     @Test(
-        "verifying the change log against the disk at most triples the bytes that later appends write",
+        "after the change log is verified against the disk, appends write at most three times as many bytes as before",
         .enabled(if: FileManager.default.fileExists(atPath: Self.counters))
     )
     func appendsAfterCheck() throws {

@@ -54,7 +54,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("storage that only feeds replicas is hidden from the status and holds no retained messages")
+    @Test("storage that exists only for replication is omitted from the broker status and stores no retained messages")
     func forReplicas() async throws {
         let storage = MemoryStorage.forReplication()
         var configuration = self.configuration(storage)
@@ -132,7 +132,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("each start of a broker has a higher boot epoch than the stored one, even if that is in the future")
+    @Test("at each start the boot epoch exceeds the stored epoch, even if the stored epoch is ahead of the clock")
     func bootEpochs() async throws {
         let storage = MemoryStorage()
         let ahead = BrokerShared.wallClock() + 1_000_000
@@ -147,7 +147,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("the broker keeps the stored link positions of only the 256 most recent peers")
+    @Test("at startup, the broker keeps the stored message stream positions of only the 256 most recent peers")
     func positions() async throws {
         let storage = MemoryStorage()
         let positions = (1...1500).map { PeerPosition(name: "n\($0)", epoch: UInt64($0), stream: 1, sequence: 2) }

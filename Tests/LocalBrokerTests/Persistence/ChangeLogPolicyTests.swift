@@ -23,7 +23,9 @@ struct ChangeLogPolicyTests {
         #expect(policy.mustSyncCommit(now: self.now))
     }
 
-    @Test("a commit must be synced if the change log has durable records, or records older than a few seconds")
+    @Test(
+        "a database commit must be synced if the change log holds a durable write or a write that is five seconds old"
+    )
     func syncing() {
         var policy = self.policy()
         policy.onAppended(bytes: 100, isDurable: false, now: self.now)
@@ -43,7 +45,9 @@ struct ChangeLogPolicyTests {
         #expect(!policy.fits(bytes: 1, keys: 8193))
     }
 
-    @Test("large writes bypass the change log, as do medium writes for a while after the log fills with live data")
+    @Test(
+        "large writes always bypass the change log, and medium writes do so for a while after live data has filled it"
+    )
     func bypass() {
         let medium: [StorageChange] = [.put(.retained("t", String(repeating: "x", count: 70_000), stamp: 1))]
         var policy = self.policy()

@@ -65,7 +65,7 @@ struct ChangeLogRecoveryTests {
         return topics
     }
 
-    @Test("small writes go only to the change log, and closing the storage applies and removes that log")
+    @Test("small writes go only to the change log, which is applied to the database and deleted when storage closes")
     func lifecycle() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a", isDurable: true)
@@ -97,7 +97,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("recovery does not replay change log records of an earlier generation")
+    @Test("crash recovery ignores stale change log records that were already applied to the database")
     func stale() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -136,7 +136,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a failed append to the change log stores nothing, and the next write commits the earlier ones")
+    @Test("a write that cannot be appended to the change log fails, and the next write commits the earlier writes")
     func failedAppend() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -152,7 +152,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a change log record whose sync failed is not replayed, and the next write is a synced commit")
+    @Test("a write whose change log sync failed is not recovered, and the next write is synced to the database")
     func failedSync() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a", isDurable: true)
@@ -179,7 +179,7 @@ struct ChangeLogRecoveryTests {
     }
 
     @Test(
-        "a backup never replays older change log records over rows that were applied on a full disk",
+        "a backup does not restore a deleted row from an outdated change log, even if the source's disk is full",
         arguments: [false, true]
     )
     func backupOnFullDisk(isLogRemoved: Bool) async throws {
@@ -248,7 +248,7 @@ struct ChangeLogRecoveryTests {
     }
 
     @Test(
-        "a backup includes the writes in the change log, and its restore ignores a leftover change log",
+        "a backup includes the writes in the change log, and a restored backup ignores a leftover change log",
         arguments: [false, true]
     )
     func backup(isCrashed: Bool) async throws {
@@ -289,7 +289,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("opening a database of format 2 keeps its rows and updates the version in the file header at once")
+    @Test("opening a database of format 2 keeps its rows and writes the current format version to its header at once")
     func migration() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")

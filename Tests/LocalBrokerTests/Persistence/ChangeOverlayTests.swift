@@ -14,7 +14,7 @@ struct ChangeOverlayTests {
     }
 
     @Test(
-        "reading through a change overlay, or applying it, gives the same rows as applying each change directly",
+        "changes buffered in an overlay yield the same rows as direct writes, before and after the overlay is applied",
         arguments: UInt64(1)...4
     )
     func model(seed: UInt64) {
@@ -37,7 +37,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("the change overlay respects retained timestamps in every sequence of three puts and deletions")
+    @Test("any three timestamped changes to a retained topic give the same result with or without a change overlay")
     func stamps() {
         let key = StorageKey.retained(topic: [116])
         for sequence in 0..<(7 * 7 * 7) {
@@ -62,7 +62,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("in a change overlay, a put and a later deletion cancel out only if the database cannot already have the key")
+    @Test("a change overlay drops both a write and its later deletion only if the key cannot be in the database yet")
     func cancelling() {
         var overlay = ChangeOverlay()
         overlay.bounds = ChangeOverlay.Bounds(messages: 5, deliveries: 5)

@@ -107,7 +107,7 @@ struct ChangeRecordTests {
     }
 
     @Test(
-        "a change log that is newer than its database indicates corruption only if the missing commit was synced",
+        "a change log that is ahead of its database indicates corruption only if the lost database commit was synced",
         arguments: [false, true]
     )
     func ahead(isSynced: Bool) {

@@ -144,14 +144,14 @@ struct CommitWindowTests {
         #expect(outcome.longestHold <= 14_000)
     }
 
-    @Test("the commit of an infrequent message is never delayed", arguments: [1, 20, 80])
+    @Test("a commit is never delayed for batching when messages arrive infrequently", arguments: [1, 20, 80])
     func infrequent(rate: Int) {
         let publishers = LoadModel.streams(count: 1, rate: rate, areRandom: true)
         #expect(LoadModel(publishers: publishers, duration: 30_000_000).run(seed: 1).longestHold == 0)
     }
 
     @Test(
-        "with a commit window, publishers that wait for each acknowledgement keep 90% of their throughput",
+        "delaying commits costs publishers that wait for each acknowledgement less than 10% of their throughput",
         arguments: [(1, 200, 1), (4, 200, 1), (1, 2000, 1), (10, 2000, 1), (1, 200, 20), (1, 9000, 1), (1, 30_000, 1)]
     )
     func waiting(count: Int, pause: Int, window: Int) {
@@ -161,7 +161,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "a publisher that waits for each acknowledgement keeps half of its throughput alongside steady ones",
+        "delaying commits for steady publishers at most halves the throughput of one that awaits each acknowledgement",
         arguments: [200, 2000, 4000, 6000, 9000, 12_000, 30_000],
         [1, 20]
     )
@@ -185,7 +185,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "periodic publishers that only appear to wait for acknowledgements still cause few commits",
+        "commits are still batched if periodic publishers are mistaken for publishers that await acknowledgements",
         arguments: [(1, 125, 5000), (30, 1000, 18_000), (1, 1000, 5700)]
     )
     func falsePositive(count: Int, rate: Int, roundTrip: Int) {
@@ -196,7 +196,7 @@ struct CommitWindowTests {
         #expect(outcome.commits < 32 * rate / 15)
     }
 
-    @Test("a node tells its peers once about a local publisher that waits for acknowledgements, but not a remote one")
+    @Test("a publisher that waits for acknowledgements is announced to peers once, and only by its own node")
     func announcements() {
         let reports = WaitingPublishers()
         var announced = NIODeadline.distantPast

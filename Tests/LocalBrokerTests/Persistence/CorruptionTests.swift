@@ -150,7 +150,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("the pause between database scrubs grows to a day, and does so faster for a large database")
+    @Test("the pause between database integrity checks grows to a day, and grows faster if the checks take long")
     func schedule() {
         for (duration, pauses) in [
             (0, [30, 120, 480, 1_920, 7_680, 30_720, 86_400, 86_400]), (600, [30, 30_000, 86_400]),
@@ -193,7 +193,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("the row checksum has a fixed value, which is the same in SQL and in Swift")
+    @Test("the checksum of a known row has the expected value, whether it is computed in SQL or in Swift")
     func format() throws {
         let checksum = try Database(path: ":memory:").integer("SELECT row_checksum(7, 'a topic name', x'0102', NULL)")
         #expect(checksum == Int(RowChecksum.of([.integer(7), .text("a topic name"), .blob([1, 2]), .null])))
@@ -205,7 +205,7 @@ struct CorruptionTests {
 struct HealthTrackerTests {
     private let start = ContinuousClock.now
 
-    @Test("storage counts as failing when a call has not returned for 10 s, or for longer if the call is large")
+    @Test("storage counts as failing when a call has blocked for 10 s, plus an allowance for the size of the write")
     func blocked() {
         var tracker = HealthTracker()
         tracker.onCallStarted(bytes: 100, now: self.start)

@@ -16,7 +16,7 @@ struct LocalRetainedTests {
         return topics
     }
 
-    @Test("all retained messages that match a filter are read in order")
+    @Test("an embedding application can read all retained messages that match a filter, in topic order")
     func reading() async throws {
         try await TestBroker.run { broker in
             let numbers = (1000..<2000).map { "a/\($0)" }

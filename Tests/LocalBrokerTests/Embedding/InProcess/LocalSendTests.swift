@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Messages for one client")
 struct LocalSendTests {
-    @Test("a direct message reaches only its client, on any shard and regardless of subscriptions")
+    @Test("a message sent to one client ID reaches only that client, on any shard and regardless of subscriptions")
     func present() async throws {
         try await TestBroker.run { broker in
             let other = try await broker.connect("other")
@@ -42,7 +42,7 @@ struct LocalSendTests {
         }
     }
 
-    @Test("a direct message reaches a client that keeps changing shards")
+    @Test("a message sent to one client ID arrives even while that client is reconnecting")
     func moving() async throws {
         try await TestBroker.run { broker in
             var client = try await broker.connect("a", isPersistent: true)

@@ -26,7 +26,7 @@ struct AcceptPauseTests {
         #expect(AcceptShortage.filesOfSystem.text.contains("fs.file-max"))
     }
 
-    @Test("a shortage of file descriptors is reported as new only after more than a minute without one")
+    @Test("a file descriptor shortage counts as new only if the previous one was more than a minute ago")
     func once() {
         let begin = NIODeadline.uptimeNanoseconds(0) + .seconds(100)
         #expect(AcceptShortage.isNew(after: nil, now: begin))

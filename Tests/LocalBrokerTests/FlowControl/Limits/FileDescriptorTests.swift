@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The limit on open files")
 struct FileDescriptorTests {
-    @Test("raising the file descriptor limit never lowers it, and the connection limit stays below it")
+    @Test("the broker never lowers its file descriptor limit, and allows fewer connections than that limit")
     func raise() {
         let before = FileDescriptors.limit ?? .max
         FileDescriptors.raiseLimit()

@@ -55,7 +55,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("connections far beyond the limit are closed on accept, and the connection count recovers afterwards")
+    @Test("far beyond the connection limit, new sockets are closed at once, and closed sockets no longer count")
     func unheard() async throws {
         try await TestBroker.run(.test { $0.maximumConnections = 1 }) { broker in
             _ = try await broker.connect("a")
@@ -70,7 +70,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("connections per address are limited, and a disconnect makes room")
+    @Test("at the connection limit for one address, a new client is refused until another one disconnects")
     func ofAddress() async throws {
         try await TestBroker.run(.test { $0.maximumConnectionsPerAddress = 2 }) { broker in
             let first = try await broker.connect("a")
@@ -83,7 +83,7 @@ struct ConnectionLimitTests {
     }
 
     @Test(
-        "the per-address limit groups an IPv4 address with its mapped form, and IPv6 addresses by /64",
+        "the per-address connection limit treats an IPv6 /64, or an IPv4 address and its IPv6 form, as one address",
         arguments: [
             ("10.0.0.1", "10.0.0.1", true), ("10.0.0.1", "10.0.0.2", false), ("10.0.0.1", "::ffff:10.0.0.1", true),
             ("2001:db8::1", "2001:db8::2", true), ("2001:db8::1", "2001:db8:0:1::1", false),
@@ -172,7 +172,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("while memory is short clients are refused with 0x89, and served again afterwards")
+    @Test("new clients are refused with 0x89 while memory is short, and accepted once the shortage ends")
     func memory() async throws {
         try await TestBroker.run { broker in
             let early = try await broker.connect("early")
@@ -186,7 +186,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("memory use above the high-water mark is detected automatically")
+    @Test("when memory usage exceeds the high-water mark, the broker counts an alarm and refuses new clients")
     func mark() async throws {
         try await TestBroker.run(.test { $0.memoryMark = .bytes(1) }) { broker in
             let isNoticed = try await eventually {
@@ -208,7 +208,10 @@ struct MessageLimitTests {
     static let deep = Array(repeating: "a", count: 5).joined(separator: "/")
     static let long = String(repeating: "x", count: 17)
 
-    @Test("a topic with too many levels or bytes is refused, with 0x90 for a publisher", arguments: [deep, long])
+    @Test(
+        "a topic that is too long or has too many levels is refused in PUBLISH, in SUBSCRIBE and as a will topic",
+        arguments: [deep, long]
+    )
     func topics(topic: String) async throws {
         try await TestBroker.run(
             .test {
@@ -240,7 +243,7 @@ struct MessageLimitTests {
         }
     }
 
-    @Test("a client that sends too fast is slowed, loses nothing, and others are not slowed")
+    @Test("a client that exceeds its message rate is slowed without losing messages, and other clients are not slowed")
     func rate() throws {
         let configuration = BrokerConfiguration.test { $0.clientMessageRate = .init(perSecond: 2, burst: 2) }
         let broker = try VirtualBroker(configuration, shardCount: 1)

@@ -10,7 +10,7 @@ struct MemoryBudgetTests {
         #expect(MemoryBudget(markBytes: 0).queueBytes(sessions: 2_048) == .max)
     }
 
-    @Test("default retained limits scale with the high-water mark, and explicit ones do not")
+    @Test("the default limits on retained messages scale with the memory high-water mark, but configured limits do not")
     func retained() {
         let standard = BrokerConfiguration()
         let (count, bytes) = (standard.maximumRetainedMessages, standard.maximumRetainedBytes)

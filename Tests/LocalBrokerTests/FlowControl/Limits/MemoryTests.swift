@@ -35,7 +35,7 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("clients are refused from just below the memory high-water mark until usage falls below 7/8 of it")
+    @Test("new clients are refused once memory usage nears the high-water mark, until it falls below 7/8 of the mark")
     func refusal() {
         var governor = MemoryGovernor(markBytes: 1000)
         let refuses = self.directives(&governor, [900, 938, 939, 900, 875, 874, 938, 1001]).map(\.refuses)

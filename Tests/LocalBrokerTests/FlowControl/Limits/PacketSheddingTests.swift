@@ -31,7 +31,7 @@ struct PacketSheddingTests {
     ]
 
     @Test(
-        "shedding a send buffer drops the oldest QoS 0 messages, and no more than necessary",
+        "an overfull send buffer drops its oldest QoS 0 messages, and no more than necessary",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func oldest(version: ProtocolVersion) throws {
@@ -47,7 +47,7 @@ struct PacketSheddingTests {
         #expect(none.count == 0 && none.kept == all)
     }
 
-    @Test("shedding a send buffer never drops packets other than QoS 0 messages")
+    @Test("an overfull send buffer never drops packets other than QoS 0 messages")
     func others() throws {
         let (kept, count) = self.shed(try self.buffer(self.packets), keepBytes: 0)
         #expect(count == 3)
@@ -55,7 +55,7 @@ struct PacketSheddingTests {
         #expect(kept == expected)
     }
 
-    @Test("shedding a send buffer never drops the remainder of a partly sent packet", arguments: 1..<5)
+    @Test("an overfull send buffer never drops the remainder of a partly sent packet", arguments: 1..<5)
     func head(sent: Int) throws {
         var buffer = try self.buffer(self.packets)
         let first = try self.buffer([self.packets[0]]).readableBytes
@@ -71,7 +71,7 @@ struct PacketSheddingTests {
         #expect(rest == expected)
     }
 
-    @Test("shedding a send buffer keeps a message that defines a topic alias, and drops those that use it")
+    @Test("an overfull send buffer keeps a message that defines a topic alias, but drops messages that only use one")
     func alias() throws {
         var properties = Properties()
         properties.topicAlias = 3
@@ -84,7 +84,7 @@ struct PacketSheddingTests {
         #expect(kept == expected)
     }
 
-    @Test("releasing the memory of dropped packets leaves the remaining ones intact")
+    @Test("when a send buffer frees the memory of dropped packets, its remaining packets stay intact")
     func givenBack() throws {
         let size = 8192
         let payloads = (0..<1024).map { index in String(repeating: "\(index % 10)", count: size) }

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The index of pressured filters")
 struct PressureIndexTests {
-    @Test("the index of filters under backpressure matches the same topics as testing each filter")
+    @Test("the index of filters under backpressure matches a topic exactly when one of those filters matches it")
     func matching() {
         var generator = SplitMix64(seed: 1)
         func path(_ levels: [String]) -> String {

@@ -37,7 +37,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start) == .milliseconds(2))
     }
 
-    @Test("a client is delayed by the stricter of its message and byte rates")
+    @Test("a client with both a message rate limit and a byte rate limit is delayed by the stricter of the two")
     func client() throws {
         let configuration = BrokerConfiguration.test {
             $0.clientMessageRate = .init(perSecond: 10, burst: 1)
@@ -90,7 +90,7 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 0, 5, 9, 10, 15, 19, 20) == Array(repeating: true, count: 7))
     }
 
-    @Test("the table of flapping clients is bounded, and evicts expired entries but not clients that are held off")
+    @Test("the table that tracks flapping clients is bounded, and evicts expired entries but not blocked clients")
     func bounded() {
         var detector = self.detector()
         #expect(self.connects(&detector, "held", at: 0, 0, 0, 0) == [true, true, true, false])
@@ -107,7 +107,7 @@ struct FlapDetectorTests {
 
 @Suite("Log lines about limits")
 struct LimitLineTests {
-    @Test("each broker limit is logged at most every ten seconds, with the number of times it was reached")
+    @Test("reaching a broker limit is logged at most once every ten seconds per limit, with the number of occurrences")
     func lines() {
         var limits = ShardLimits(BrokerConfiguration.test())
         let start = NIODeadline.uptimeNanoseconds(1)

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Returning free memory")
 struct TrimScheduleTests {
-    @Test("after memory usage grows, free memory is released at doubling intervals, unless the process is large")
+    @Test("after memory usage grows, free memory is returned to the system at doubling intervals, unless usage is high")
     func schedule() {
         var schedule = TrimSchedule()
         func trims(mebibytes: Int, during seconds: Range<Int64>) -> [Int64] {

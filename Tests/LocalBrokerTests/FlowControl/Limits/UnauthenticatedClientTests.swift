@@ -143,7 +143,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("refused messages count as received, and against the client's message rate")
+    @Test("unauthorized messages still count in the received statistics and towards the client's rate limit")
     func refusedMessages() async throws {
         let configuration = BrokerConfiguration.test {
             $0.systemIntervalSeconds = 0

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Retained store: synchronising")
 struct RetainedDigestTests {
-    @Test("the topic hash is stable, so that all nodes compute the same one")
+    @Test("known topics hash to fixed values, so that all nodes compute the same retained message digests")
     func goldenHash() {
         let hashes = ["", "a", "sport/tennis", "12345678", "a topic of more than sixteen bytes"].map { text in
             octets(text).withUnsafeBytes { StableHash.hash($0) }

@@ -21,7 +21,7 @@ struct RetainedLevelTests {
     }
 
     @Test(
-        "browsing retained topics lists each child level once, with whether it has a message and children",
+        "browsing retained topics lists each child level once, and shows whether it has a message or sublevels",
         arguments: [1, 2, 100]
     )
     func levels(limit: Int) {
@@ -37,7 +37,7 @@ struct RetainedLevelTests {
         #expect(self.levels(store, "z", limit: limit).isEmpty)
     }
 
-    @Test("browsing retained topics omits levels with only tombstones, and many tombstones hide no later level")
+    @Test("browsing retained topics omits levels with only deleted messages, and finds a topic after 10,000 deletions")
     func deleted() {
         let store = RetainedStore()
         for index in 1...10_000 { store.set("gone/\(index)", "", stamp: UInt64(index)) }

@@ -25,7 +25,7 @@ struct RetainedMatchTests {
         return store
     }
 
-    @Test("filters match retained topics as specified in section 4.7", arguments: filters)
+    @Test("filters match retained topics as section 4.7 of the MQTT specification requires", arguments: filters)
     func matches(_ filter: String) {
         let expected = Self.topics.filter { naiveMatch(filter: filter, topic: $0) }
         let store = self.filled()
@@ -36,7 +36,7 @@ struct RetainedMatchTests {
         #expect(store.topics(filter, chunk: 100) == found)
     }
 
-    @Test("retained topics are returned in level order, each before its descendants")
+    @Test("retained topics are sorted level by level, so that a topic is directly followed by its subtopics")
     func order() {
         let store = RetainedStore()
         for topic in ["a-b", "a/b", "a", "a/b/c", "ab", "a/!"] {
@@ -46,7 +46,7 @@ struct RetainedMatchTests {
     }
 
     @Test(
-        "iterating over two retained stores finds each topic once, even if they advance at different rates",
+        "a paged search across two retained stores finds each topic once, even if one store needs more pages",
         arguments: [1, 2, 5, 100]
     )
     func twoStores(limit: Int) {

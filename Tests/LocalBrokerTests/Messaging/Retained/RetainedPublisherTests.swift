@@ -14,7 +14,7 @@ struct RetainedPublisherTests {
     }
 
     @Test(
-        "a retained message's publisher and its QoS 2 origin can both be read from their shared field",
+        "a retained message's publisher and QoS 2 origin are encoded in one field, and both can be read back",
         arguments: [nil, MessageOrigin(node: 1, publisher: 2, packetID: 3, batch: 4)]
     )
     func both(origin: MessageOrigin?) {

@@ -24,7 +24,7 @@ struct RetainedStoreTests {
         #expect(self.store.get("a") == "new")
     }
 
-    @Test("of two retained messages with equal timestamps, the greater record wins in either order of arrival")
+    @Test("of two retained messages with equal timestamps, the one whose bytes sort last wins in either arrival order")
     func tieBreak() {
         let other = RetainedStore()
         self.store.set("a", "x", stamp: 5)
@@ -101,7 +101,7 @@ struct RetainedLimitTests {
         #expect(store.set("c", "1", stamp: 1, origin: .peer) == .countLimit)
     }
 
-    @Test("the retained store evicts the oldest tombstones when they exceed its count limit")
+    @Test("when the retained store has more tombstones than its count limit allows, it evicts the oldest")
     func tombstoneLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 3))
         for stamp in [4, 1, 5, 2, 3] as [UInt64] {
@@ -180,7 +180,7 @@ struct RetainedExpiryTests {
         #expect(self.store.get("a", now: 200) == "y")
     }
 
-    @Test("an expired tombstone is purged and is not accepted again")
+    @Test("the retained store purges an expired tombstone, and ignores that tombstone if it arrives again")
     func purgesTombstones() {
         self.store.set(octets("a"), "", stamp: self.stamp(1), now: 100)
         self.store.set(octets("b"), "", stamp: self.stamp(1), now: 101)
@@ -190,7 +190,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 1)
     }
 
-    @Test("a tombstone's lifetime starts when the topic is cleared, regardless of its timestamp")
+    @Test("a retained tombstone's lifetime counts from its arrival, even if its timestamp is in the past or future")
     func tombstonesOfWrongClocks() {
         for (topic, stamp) in [("behind", 1), ("ahead", 1_000_000_000)] as [(String, UInt64)] {
             self.store.set(octets(topic), "", stamp: self.stamp(stamp), now: 50_000)
@@ -202,7 +202,7 @@ struct RetainedExpiryTests {
     }
 
     @Test(
-        "a retained tombstone from a peer keeps its expiry, but never outlives a newly created local tombstone"
+        "a retained tombstone from a peer expires at the peer's deadline, or after the local lifetime if sooner"
     )
     func tombstonesOfPeers() {
         self.store.set(octets("short"), "", stamp: self.stamp(1), expiry: 5_100, origin: .peer, now: 5_000)
@@ -239,7 +239,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("a retained topic that is updated many times expires at its latest deadline")
+    @Test("a retained topic that is updated many times expires at the deadline of its last message")
     func manyDeadlines() {
         for index in 1...5000 as ClosedRange<UInt64> {
             self.store.set(octets("a"), "x", stamp: self.stamp(index), expiry: 1_000_000 + index)

@@ -29,7 +29,7 @@ struct RoutingChangeTests {
         self.log.listen(to: self.table)
     }
 
-    @Test("the routing table reports a change only for a filter's first and last subscriber")
+    @Test("the routing table reports a route change only when a filter gains its first or loses its last subscriber")
     func firstAndLast() {
         self.table.apply([.add("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0)])
@@ -40,7 +40,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", nil)])
     }
 
-    @Test("the routing table reports a QoS change only if it changes the filter's highest QoS")
+    @Test("the routing table reports a subscriber's new QoS only if the filter's highest QoS changes")
     func highestQoS() {
         self.table.apply([.add("a/#", sessionID(1), qos: 1)])
         self.table.apply([.add("a/#", sessionID(2), qos: 0)])
@@ -83,7 +83,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a/#", 0), RouteChange("a", nil)])
     }
 
-    @Test("peers' routes cause no route changes, and do not hide the changes of local sessions")
+    @Test("the routing table reports route changes only for local sessions, even if a peer has the same filter")
     func peersDoNotCount() {
         self.table.apply([.add("a", peerID(1), qos: 2)])
         #expect(self.log.take() == [])
@@ -94,7 +94,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("a") == [peerID(1)])
     }
 
-    @Test("the highest QoS is reported correctly for a filter with thousands of sessions")
+    @Test("the routing table tracks a filter's highest QoS as thousands of sessions subscribe and unsubscribe")
     func highestQoSInLargeRuns() {
         self.table.apply((0..<3000).map { .add("a", sessionID($0), qos: $0 == 1500 ? 2 : $0 == 7 ? 1 : 0) })
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a", 1), RouteChange("a", 2)])

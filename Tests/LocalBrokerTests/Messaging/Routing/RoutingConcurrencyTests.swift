@@ -17,7 +17,7 @@ final class EventLog: Sendable {
 
 @Suite("Routing table: publication")
 struct RoutingPublicationTests {
-    @Test("without active readers, a routing batch calls its observer, published and quiesced callbacks in order")
+    @Test("with no active reader, a routing table update notifies observers, becomes visible and completes, in order")
     func immediate() {
         let table = RoutingTable(readers: 2, seed: 1)
         let log = EventLog()
@@ -27,7 +27,7 @@ struct RoutingPublicationTests {
         #expect(table.poll())
     }
 
-    @Test("an active reader of the routing table keeps its view, and one that enters later sees the new routes")
+    @Test("a routing table update is invisible to a read in progress, but visible to a read that starts later")
     func readersViews() {
         let table = RoutingTable(readers: 2, seed: 1)
         let early = table.reader(0)
@@ -41,7 +41,7 @@ struct RoutingPublicationTests {
         #expect(early.subscribers("a") == [sessionID(1)])
     }
 
-    @Test("a routing batch is quiesced when the last reader leaves the table's old copy")
+    @Test("a routing table update completes only when the last reader has finished with the table's old copy")
     func leaveFinishes() {
         let table = RoutingTable(readers: 2, seed: 1)
         let readers = [table.reader(0), table.reader(1)]
@@ -61,7 +61,7 @@ struct RoutingPublicationTests {
         readers[0].leave()
     }
 
-    @Test("routing batches wait while a reader uses the table's old copy, and are then published together")
+    @Test("routing table updates wait while a reader uses the table's old copy, and then become visible together")
     func batchesMerge() {
         let table = RoutingTable(readers: 1, seed: 1)
         let reader = table.reader(0)
@@ -76,7 +76,7 @@ struct RoutingPublicationTests {
         #expect(reader.subscribers("c") == [sessionID(1)])
     }
 
-    @Test("a routing batch that is submitted from another batch's callback is published after that callback")
+    @Test("a routing table update submitted from another update's callback becomes visible after that callback")
     func callbackApplies() {
         let table = RoutingTable(readers: 1, seed: 1)
         let log = EventLog()
@@ -91,7 +91,7 @@ struct RoutingPublicationTests {
         #expect(table.reader(0).subscribers("b") == [sessionID(2)])
     }
 
-    @Test("a large routing batch is applied in slices and becomes visible atomically")
+    @Test("a large routing table update is applied in several steps, but becomes visible atomically")
     func slices() {
         let table = RoutingTable(readers: 1, seed: 1)
         let reader = table.reader(0)
@@ -114,7 +114,10 @@ struct RoutingPublicationTests {
         #expect(log.all.count { $0 == "published" } == 1)
     }
 
-    @Test("an observer that is added to the routing table during a batch misses no change", arguments: [false, true])
+    @Test(
+        "an observer that is added to the routing table during an update misses no route change",
+        arguments: [false, true]
+    )
     func observesAmidBatch(isOneCopy: Bool) {
         let table = isOneCopy ? RoutingTable.onlyReader(seed: 1) : RoutingTable(readers: 1, seed: 1)
         table.limitSteps(changesMax: 10) {}
@@ -143,7 +146,7 @@ struct RoutingThreadTests {
     }
 
     @Test(
-        "concurrent readers of the routing table never see half a batch, and every batch is published",
+        "concurrent readers never see half of a routing table update, and every update becomes visible",
         .timeLimit(.minutes(10))
     )
     func noHalfBatches() async {
@@ -200,7 +203,7 @@ struct RoutingThreadTests {
     }
 
     @Test(
-        "readers see a new route once its batch is published, and never use a removed one once its batch is quiesced",
+        "readers see a new route once its update is reported visible, and no removed route once it is complete",
         .timeLimit(.minutes(10))
     )
     func callbacksAreTrue() async {
@@ -249,7 +252,10 @@ struct RoutingThreadTests {
         #expect(table.reader(0).subscribers("a/b") == [sessionID(4000)])
     }
 
-    @Test("every routing batch is quiesced even if readers leave while batches are submitted", .timeLimit(.minutes(10)))
+    @Test(
+        "every routing table update completes, even if two threads read and update the table concurrently",
+        .timeLimit(.minutes(10))
+    )
     func nothingIsForgotten() async {
         let table = RoutingTable(readers: 2, seed: 12)
         let quiesced = Atomic<Int>(0)

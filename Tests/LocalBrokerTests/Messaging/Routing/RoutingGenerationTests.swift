@@ -12,7 +12,7 @@ struct RoutingGenerationTests {
         return reader.sessionGeneration
     }
 
-    @Test("a change to a session's routes advances the table's generation, and a change to a peer's does not")
+    @Test("the routing table's generation number increases when a session's routes change, but not when a peer's do")
     func changes() {
         let reader = self.table.reader(0)
         let steps: [([RouteOperation], UInt64)] = [
@@ -31,7 +31,7 @@ struct RoutingGenerationTests {
         }
     }
 
-    @Test("a routing table reader sees the same generation until it leaves, despite changes to the table")
+    @Test("the routing table's generation number stays the same throughout a read, even if the table is updated")
     func views() {
         let early = self.table.reader(0)
         let late = self.table.reader(1)

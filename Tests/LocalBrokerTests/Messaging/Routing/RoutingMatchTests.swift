@@ -50,7 +50,10 @@ struct RoutingMatchTests {
         no("x/a-segment-of-more-than-thirty-two-bytes/y", "x/a-segment-of-more-than-thirty-two-bytez/y"),
     ]
 
-    @Test("filters match as specified in section 4.7", arguments: cases)
+    @Test(
+        "the routing table matches filters to topics as section 4.7 of the MQTT specification requires",
+        arguments: cases
+    )
     func matchesAsSpecified(_ example: Case) {
         let table = RoutingTable(readers: 1, seed: 7)
         let reader = table.reader(0)
@@ -59,7 +62,7 @@ struct RoutingMatchTests {
         #expect(naiveMatch(filter: example.filter, topic: example.topic) == example.matches)
     }
 
-    @Test("a filter matches the same topics when the routing table has many other filters", arguments: cases)
+    @Test("other filters in the routing table do not affect whether a filter matches a topic", arguments: cases)
     func matchesAmongOthers(_ example: Case) {
         let table = RoutingTable(readers: 1, seed: 8)
         let reader = table.reader(0)
@@ -104,7 +107,7 @@ struct RoutingMatchTests {
         #expect(reader.subscribers(deep + "/x") == [sessionID(3)])
     }
 
-    @Test("the routing table finds all matching filters even if they exceed the initial capacity of the result")
+    @Test("the routing table returns all 64 filters that match one topic, even though its result buffer must grow")
     func manyRuns() {
         let table = RoutingTable(readers: 1, seed: 7)
         let filters = (0..<64).map { mask in

@@ -15,7 +15,7 @@ extension RoutingTable {
 
 @Suite("Routing table: one reader, one copy")
 struct RoutingOnlyReaderTests {
-    @Test("a single-copy routing table defers a batch while its reader is active, and applies it afterwards")
+    @Test("a single-copy routing table postpones updates during a read, and applies them when the read ends")
     func waits() {
         let table = RoutingTable.onlyReader(seed: 1)
         let reader = table.reader(0)
@@ -32,7 +32,7 @@ struct RoutingOnlyReaderTests {
         #expect(table.poll())
     }
 
-    @Test("a single-copy routing table applies a batch at once only if it is short and the table is idle")
+    @Test("a single-copy routing table applies an update at once only if the update is small and the table is idle")
     func atOnce() {
         let table = RoutingTable.onlyReader(seed: 1)
         let reader = table.reader(0)
@@ -67,7 +67,7 @@ struct RoutingOnlyReaderTests {
     }
 
     @Test(
-        "a single-copy routing table applies all batches from other threads on its reader's thread",
+        "a single-copy routing table applies updates on its reader's thread, even if other threads submit them",
         .timeLimit(.minutes(10))
     )
     func otherThreads() async throws {

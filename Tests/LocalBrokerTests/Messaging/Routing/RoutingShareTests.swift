@@ -21,7 +21,7 @@ struct RoutingShareTests {
         RouteChange(filter: octets(filter), interest: RouteInterest(qos: qos, online: online, offline: offline))
     }
 
-    @Test("a share group is a single receiver, and is reported separately from ordinary filters")
+    @Test("a topic matches one route per share group, and the routing table lists groups apart from ordinary filters")
     func oneReceiver() throws {
         let table = self.table()
         table.apply([
@@ -46,7 +46,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 4)
     }
 
-    @Test("a share group and its filter leave the routing table with the group's last member")
+    @Test("when a share group's last member unsubscribes, the group and its filter are removed from the routing table")
     func last() {
         let table = self.table()
         table.apply([.add("$share/g/a/#", sessionID(1)), .add("$share/g/a/#", sessionID(2))])
@@ -59,7 +59,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 0)
     }
 
-    @Test("a share group lists an offline member separately, and keeps it offline when its route is moved")
+    @Test("a share group lists offline members separately, and a member stays offline when its route is moved")
     func offline() {
         let table = self.table()
         table.apply([.add("$share/g/t", sessionID(1)), .add("$share/g/t", sessionID(2))])
@@ -125,7 +125,7 @@ struct RoutingShareTests {
         #expect(table.ownRoutes().sorted(by: order) == groups.sorted(by: order))
     }
 
-    @Test("a share group reports its member count, rounded when large, and whether any member is offline")
+    @Test("a share group's route changes give its online member count, rounded if large, and whether any is offline")
     func reported() {
         let table = self.table()
         let log = ChangeLog()
@@ -143,7 +143,10 @@ struct RoutingShareTests {
         #expect([0, 15, 16, 17, 18, 255, 1000].map { RouteInterest.reported($0) } == [0, 15, 16, 16, 18, 240, 960])
     }
 
-    @Test("a peer's members form one entry in a share group, and cause no route change", arguments: [false, true])
+    @Test(
+        "a share group has one entry for all members on a peer, and changes to that entry are not reported as local",
+        arguments: [false, true]
+    )
     func peers(isReplaced: Bool) {
         let table = self.table()
         let log = ChangeLog()

@@ -5,7 +5,7 @@ import Testing
 @Suite("Assigned client IDs")
 struct AssignedClientIDTests {
     @Test(
-        "an assigned client ID is recognized with any listener prefix",
+        "a client ID that the broker assigned is recognized as assigned, whatever prefix its listener uses",
         arguments: ["dunlin-", "", "auto", "site-7-"]
     )
     func assigned(prefix: String) {

@@ -24,7 +24,7 @@ struct ConnectionCoreTests {
     }
 
     @Test(
-        "each client packet is handled, held or refused according to the connection's phase",
+        "only CONNECT is accepted first, later packets wait until login ends, and a second CONNECT is refused",
         arguments: PacketType.allCases.filter { !serverOnly.contains($0) }
     )
     func clientPackets(type: PacketType) {
@@ -107,7 +107,7 @@ struct CongestionTests {
         )
     }
 
-    @Test("a receiver that had already stopped reading causes no backpressure")
+    @Test("a congested subscriber does not slow publishers if it stopped reading before the congestion began")
     func silent() {
         var congestion = Congestion()
         #expect(self.slows(&congestion, taken: 0, after: 1000, lastTaken: 749) == false)
@@ -116,7 +116,7 @@ struct CongestionTests {
         #expect(self.slows(&congestion, taken: 9, after: 2000, lastTaken: 1751) == true)
     }
 
-    @Test("backpressure ends after the grace period, and applies again only once the receiver has caught up")
+    @Test("a subscriber that reads too little slows publishers for one grace period, and not again until it catches up")
     func grace() {
         var congestion = Congestion()
         #expect(self.slows(&congestion, taken: 0, after: 0) == true)
@@ -127,7 +127,7 @@ struct CongestionTests {
         #expect(self.slows(&congestion, taken: 1000, after: 101_000) == true)
     }
 
-    @Test("backpressure continues while the receiver reads enough in every grace period")
+    @Test("a congested subscriber keeps slowing publishers as long as it reads enough in every grace period")
     func progress() {
         var congestion = Congestion()
         for step in 0..<10 as Range<Int64> {

@@ -8,7 +8,7 @@ import Testing
 struct ConnectionPartTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("an acknowledgement that is ready stays behind one that waits for storage")
+    @Test("an acknowledgement that is ready is not sent before an earlier one that is waiting for storage")
     func order() {
         let promise = StoragePromise()
         var pending = PendingAcknowledgements()
@@ -21,7 +21,7 @@ struct ConnectionPartTests {
         #expect(second == nil && !pending.isEmpty)
     }
 
-    @Test("pending acknowledgements share an entry only if they are consecutive and wait for the same write")
+    @Test("pending acknowledgements are merged only if they have consecutive packet IDs and wait for the same write")
     func sharing() {
         let promise = StoragePromise()
         var pending = PendingAcknowledgements()

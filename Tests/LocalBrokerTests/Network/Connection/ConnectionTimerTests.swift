@@ -7,7 +7,7 @@ import Testing
 struct ConnectionTimerTests {
     private func at(_ seconds: Int64) -> NIODeadline { .uptimeNanoseconds(0) + .seconds(seconds) }
 
-    @Test("each KiB of an unfinished packet counts as a packet for the keep alive")
+    @Test("while a large packet is arriving, each KiB received restarts the keep alive timer")
     func progress() {
         var timer = ConnectionTimer(now: self.at(0))
         timer.onSocketRead(bytes: 1023, now: self.at(1))
@@ -17,7 +17,7 @@ struct ConnectionTimerTests {
         #expect(timer.lastPacket == self.at(2))
     }
 
-    @Test("the bytes of earlier packets do not count as progress for the keep alive")
+    @Test("the bytes of a completed packet do not count towards the next KiB that restarts the keep alive timer")
     func earlierPackets() {
         var timer = ConnectionTimer(now: self.at(0))
         timer.onSocketRead(bytes: 1023, now: self.at(1))

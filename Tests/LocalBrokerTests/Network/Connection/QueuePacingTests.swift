@@ -32,19 +32,22 @@ struct QueuePacingTests {
         }
     }
 
-    @Test("publishers wait while a subscriber pauses briefly, but not while it is stuck")
+    @Test("a subscriber's filling queue slows publishers during a brief pause in reading, but not during a long one")
     func pauses() {
         #expect(self.waits(rates: [150, 150, 0, 0, 150]).allSatisfy { $0 })
         #expect(self.waits(rates: [150, 0, 0, 0, 0, 0, 0, 150]).suffix(2) == [false, true])
     }
 
-    @Test("publishers are not paused for a very slow subscriber or for a shrinking backlog")
+    @Test("a subscriber's queue does not slow publishers if the subscriber is very slow or its backlog is shrinking")
     func needless() {
         #expect(self.waits(rates: [20, 20, 20, 20]).suffix(2) == [false, false])
         #expect(self.waits(rates: [4_500, 4_500], isBacklog: true) == [false, false])
     }
 
-    @Test("backpressure from a filling queue applies only to publishers above the minimum rate", arguments: [10, 5])
+    @Test(
+        "a subscriber's filling queue does not slow a publisher that sends at most 100 small messages per second",
+        arguments: [10, 5]
+    )
     func floor(interval: Int) {
         var floor = PublisherFloor()
         let delays = (0..<1_000).map { number in

@@ -75,7 +75,7 @@ struct SendPacerTests {
     }
 
     @Test(
-        "a paced backlog keeps the client's link busy, and delays a reply by less than two seconds",
+        "the send pacer keeps a client's link busy with a backlog, yet a reply waits less than two seconds",
         arguments: [6, 1000],
         [1, 60, 300]
     )
@@ -88,7 +88,7 @@ struct SendPacerTests {
     }
 
     @Test(
-        "a paced backlog keeps a high-latency link busy, and delays a reply by at most one more round trip",
+        "the send pacer keeps a high-latency link busy, yet a reply waits less than two seconds plus a round trip",
         arguments: [6, 1000],
         [600, 1200]
     )
@@ -126,7 +126,7 @@ struct SendPacerTests {
     }
 
     @Test(
-        "the send pacer does not queue live messages while QoS 0 traffic overloads the link",
+        "the send pacer does not hold back new QoS 1 or 2 messages while QoS 0 traffic overloads the client's link",
         arguments: [1, 25, 45],
         [30, 55, 200]
     )
@@ -135,13 +135,13 @@ struct SendPacerTests {
         #expect(link.run(seconds: 30, speed: 50, live: speed, unpaced: unpaced).queued == 0)
     }
 
-    @Test("a paced backlog gets half of a link that QoS 0 traffic overloads")
+    @Test("the send pacer gives a backlog at least half of the bandwidth when QoS 0 traffic overloads the link")
     func share() {
         var link = Link(roundTrip: 20)
         #expect(link.run(seconds: 30, speed: 50, unpaced: 60).paced >= 25 * 30_000)
     }
 
-    @Test("replies stay prompt during a paced backlog if QoS 0 traffic needs less than half of the link")
+    @Test("while a backlog is sent, a reply waits under two seconds if QoS 0 traffic uses less than half of the link")
     func mixed() {
         var link = Link(roundTrip: 20)
         let outcome = link.run(seconds: 30, speed: 50, unpaced: 20)
@@ -158,7 +158,7 @@ struct SendPacerTests {
         #expect(!pacer.isMostlyUnpaced(written: 300_000, buffered: 300_000))
     }
 
-    @Test("the send pacer polls a link that runs at full speed only about twice a second")
+    @Test("the send pacer measures a saturated client link only about twice a second")
     func polls() {
         var link = Link(roundTrip: 20)
         _ = link.run(seconds: 15, speed: 6)
@@ -167,7 +167,7 @@ struct SendPacerTests {
         #expect(link.measurements <= 41)
     }
 
-    @Test("the send pacer writes one minimal window to a dead link, and then polls it rarely")
+    @Test("if a client's link transmits nothing, the send pacer writes only its minimum window and rarely polls")
     func dead() {
         var link = Link(roundTrip: 1)
         _ = link.run(seconds: 60, speed: 0)

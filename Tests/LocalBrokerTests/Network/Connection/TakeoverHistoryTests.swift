@@ -9,7 +9,7 @@ struct TakeoverHistoryTests {
         history.record(.takenOver, of: ClientID(text: id), now: NIODeadline.uptimeNanoseconds(0) + .seconds(second))
     }
 
-    @Test("repeated takeovers are summarized at growing intervals, and reported singly again after a quiet period")
+    @Test("repeated takeovers of a client ID are logged as ever rarer summaries, and singly again after a quiet period")
     func intervals() {
         var history = TakeoverHistory()
         var reports: [TakeoverHistory.Report] = []
@@ -22,7 +22,7 @@ struct TakeoverHistoryTests {
         #expect(reports == expected)
     }
 
-    @Test("a full takeover history tracks further client IDs only after its entries expire")
+    @Test("when the takeover history is full, a new client ID's takeovers are not summarized until old entries expire")
     func full() {
         var history = TakeoverHistory()
         for number in 0..<TakeoverHistory.countMax { _ = self.record("\(number)", at: 1, in: &history) }

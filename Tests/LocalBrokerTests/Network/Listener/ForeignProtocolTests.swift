@@ -9,7 +9,7 @@ import Testing
 @Suite("Other protocols on an MQTT listener")
 struct ForeignProtocolTests {
     @Test(
-        "other protocols are recognized by their first bytes",
+        "non-MQTT protocols such as TLS, HTTP and SSH are recognized by their first bytes",
         arguments: [
             ([0x16, 0x03, 0x01, 0x00, 0xA5], .tls), (Array("GET / HTTP/1.1\r\n".utf8), .http),
             (Array("OPTIONS * HTTP/1.1\r\n".utf8), .http), (Array("CONNECT h:443 HTTP/1.1\r\n".utf8), .http),
@@ -33,7 +33,7 @@ struct ForeignProtocolTests {
     }
 
     @Test(
-        "a client of another protocol is closed after its first bytes, and the log gives advice",
+        "a non-MQTT connection is closed after its first bytes, and the log says what arrived or which flag to use",
         arguments: [
             ("GET / HTTP/1.1\r\n", "HTTP", "--ws-port"), ("\u{16}\u{3}\u{1}", "TLS", "--mqtts-port"),
             ("SSH-2.0-x\r\n", "SSH", "on the MQTT listener"),
@@ -56,7 +56,7 @@ struct ForeignProtocolTests {
     }
 
     @Test(
-        "plain MQTT and HTTP on a TLS port are distinguished from other handshake failures",
+        "if unencrypted MQTT or HTTP arrives on a TLS port, the log names the flag for the right port",
         arguments: [("GET / HTTP/1.1\r\n\r\n", "--wss-port"), ("\u{10}\u{C}\u{0}\u{4}MQTT\u{4}\u{2}", "--mqtt-port")]
     )
     func plainOnTLS(text: String, advice: String) async throws {
@@ -77,7 +77,7 @@ struct ForeignProtocolTests {
         #expect(ForeignProtocol(handshakeFailure: "TLS handshake failed: no shared cipher") == nil)
     }
 
-    @Test("clients of other protocols do not flood the log")
+    @Test("many HTTP requests to an MQTT port do not flood the log")
     func flood() async throws {
         let log = LogLines()
         let configuration = BrokerConfiguration.test {

@@ -13,7 +13,7 @@ import Darwin
 
 @Suite("Listeners")
 struct ListenerTests {
-    @Test("clients on all transports share one broker, and each listener is found by its name")
+    @Test("a message reaches clients on TCP, TLS and WebSocket listeners, whose addresses can be looked up by name")
     func all() async throws {
         try await TestCertificates.run { certificates in
             let tls = certificates.options()
@@ -61,7 +61,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("an unresolvable host is reported in plain words, without the failed system call")
+    @Test("if a listener's host name cannot be resolved, the error says so in plain words and names no system call")
     func noSuchHost() async throws {
         let configuration = BrokerConfiguration.test { $0.listeners[0].host = "no-such-host.invalid" }
         await #expect {

@@ -8,7 +8,7 @@ import Testing
 @Suite("Assigning connections to shards")
 struct ShardBalancerTests {
     @Test(
-        "the cluster link's shard gets fewer client connections only if there is a peer and at least four shards",
+        "the shard that runs the cluster links gets fewer clients only if the node has a peer and four or more shards",
         arguments: [(false, [5, 5, 5, 5]), (true, [2, 6, 6, 6]), (true, [4, 4, 4])]
     )
     func distribution(hasPeer: Bool, expected: [Int]) async throws {

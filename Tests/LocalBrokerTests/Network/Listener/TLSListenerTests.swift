@@ -59,7 +59,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "ALPN selects the listener's protocol but is not required",
+        "a TLS listener negotiates mqtt, or http/1.1 for WebSocket, by ALPN, and accepts clients that offer neither",
         arguments: [
             (["mqtt"], false, "mqtt"), (["h2", "http/1.1"], true, "http/1.1"), (["x"], false, nil), ([], false, nil),
         ]
@@ -85,7 +85,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "an expired or untrusted client certificate is refused, and a missing one only if it is required",
+        "a client with an expired or untrusted certificate is refused, as is a client without a required certificate",
         arguments: [
             (.none, .nothing, true, nil), (.none, .valid, true, nil),
             (.optional, .nothing, true, nil), (.optional, .valid, true, "meter 7"),
@@ -128,7 +128,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("a certificate's name is the last of its common names, and a subject without one has no name")
+    @Test("the name taken from a client certificate is its last common name, or nil if it has none")
     func commonName() throws {
         let certificates = TestCertificates(directory: "", ca: try TestCertificates.makeCA("authority"))
         func name(_ subject: DistinguishedName) throws -> String? {
@@ -290,7 +290,7 @@ struct TLSListenerTests {
     // MARK: Hostile clients
 
     @Test(
-        "a connection that sends non-TLS data is closed and counted once, and others are served",
+        "a TLS listener closes a connection that sends non-TLS data, counts one failure, and still serves clients",
         arguments: ["\u{10}\u{0C}\u{0}\u{4}MQTT", "GET / HTTP/1.1\r\n\r\n", String(repeating: "\u{16}", count: 5000)]
     )
     func garbage(text: String) async throws {

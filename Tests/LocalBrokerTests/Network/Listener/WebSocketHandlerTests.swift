@@ -81,7 +81,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == Self.closed)
     }
 
-    @Test("a half-closed WebSocket closes at once on a full close, without a second close frame")
+    @Test("closing a WebSocket whose output is already closed takes effect at once, and sends no second close frame")
     func halfClose() throws {
         let harness = try Harness()
         harness.close(.output)

@@ -71,7 +71,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("while memory is short, a long upgrade request is refused with 503")
+    @Test("while memory is short, a large WebSocket upgrade request is refused with HTTP status 503")
     func longRequestInShortMemory() async throws {
         try await Self.run { broker in
             try await broker.setMemory(level: 1, refusesClients: true)

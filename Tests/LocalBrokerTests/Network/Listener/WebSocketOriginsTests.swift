@@ -40,7 +40,7 @@ struct WebSocketOriginsTests {
         #expect(!WebSocketOrigins.listed(["https://a.example"]).allow(origin))
     }
 
-    @Test("all WebSocket origins are allowed if clients must authenticate or anyone may connect")
+    @Test("all WebSocket origins are allowed if the listener requires authentication or is open to public addresses")
     func any() {
         var configuration = BrokerConfiguration()
         var listener = BrokerConfiguration.Listener(host: "", port: 0, webSocket: .init())
@@ -68,7 +68,7 @@ struct WebSocketOriginsTests {
     }
 
     @Test(
-        "listed WebSocket origins are normalized before comparison, including those of apps",
+        "an allowed WebSocket origin matches regardless of letter case, path or default port, and may use any scheme",
         arguments: [
             ("https://a.example/", "https://a.example", true), ("https://a.example", "https://a.example/", true),
             ("https://A.example", "https://a.example", true), ("https://a.example:443", "https://a.example", true),

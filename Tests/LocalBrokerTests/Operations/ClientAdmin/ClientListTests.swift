@@ -32,7 +32,7 @@ struct ClientListTests {
         return clients
     }
 
-    @Test("the client list shows the connection of a connected client and the queue length of an offline one")
+    @Test("the client list shows a connected client's address and listener, and an offline client's queue length")
     func description() async throws {
         try await TestBroker.run { broker in
             let start = BrokerShared.wallClock()

@@ -42,7 +42,7 @@ struct ClientSelectionTests {
         }
     }
 
-    @Test("consecutive pages list every client once")
+    @Test("consecutive pages of the client list contain every client exactly once")
     func pages() {
         let ids = ["", "A", "B", "a", "a1", "a\u{301}", "b", "\u{e1}", "日"]
         var found: [String] = []
@@ -56,7 +56,7 @@ struct ClientSelectionTests {
         #expect(found.map { Array($0.utf8) } == ids.map { Array($0.utf8) })
     }
 
-    @Test("a client that is found several times is listed once, with its latest connection")
+    @Test("a client that occurs several times in a scan of the sessions is listed once, with its latest connection")
     func twice() {
         var selection = ClientSelection(ClientQuery(countMax: 5))
         selection.add([

@@ -41,7 +41,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("a lookup by client ID finds connected and offline clients, and nothing without a session")
+    @Test("a lookup by client ID finds a connected or offline client, and returns nil for an ID that has no session")
     func one() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", .v311, isPersistent: true)
@@ -70,7 +70,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("after several concurrent stops, the broker reports no clients without blocking")
+    @Test("after a broker is stopped by several concurrent calls, client queries return at once and find no clients")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let test = TestBroker(broker: broker, address: try #require(broker.addresses.first))

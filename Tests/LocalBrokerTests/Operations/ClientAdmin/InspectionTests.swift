@@ -82,7 +82,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("a client's traffic rates cover the time since the last query, and are reused for queries within a second")
+    @Test("a client's traffic rates are averaged since the previous query, and recomputed at most once a second")
     func rates() {
         let begin = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var meter = TrafficMeter()

@@ -10,7 +10,7 @@ import Testing
 struct SteeringTests {
     // MARK: Disconnecting
 
-    @Test("a client that is disconnected through the API gets the given reason and server, and keeps its session")
+    @Test("a client disconnected through the API gets the given reason and server reference, and keeps its session")
     func disconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", isPersistent: true)
@@ -25,7 +25,10 @@ struct SteeringTests {
         }
     }
 
-    @Test("disconnecting an MQTT 3 client closes its connection", arguments: [ProtocolVersion.v31, .v311])
+    @Test(
+        "disconnecting an MQTT 3 client through the API closes its connection without a DISCONNECT packet",
+        arguments: [ProtocolVersion.v31, .v311]
+    )
     func old(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", version)
@@ -34,7 +37,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("disconnecting a client publishes its will, after the will delay if there is one")
+    @Test("disconnecting a client through the API publishes its will, after the will delay if there is one")
     func will() async throws {
         try await TestBroker.run { broker in
             let watcher = try await broker.connect("watcher")
@@ -62,7 +65,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("disconnecting a client through the API omits invalid strings and replaces an invalid reason code")
+    @Test("a DISCONNECT requested through the API is sent without invalid strings, and with a valid reason code")
     func invalid() async throws {
         try await TestBroker.run { broker in
             let long = String(repeating: "x", count: 65_536)
@@ -134,7 +137,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("deleting a clean session disconnects its client and reports the deletion")
+    @Test("deleting a clean session disconnects its client and emits a session-ended event")
     func deleteUnkept() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events())

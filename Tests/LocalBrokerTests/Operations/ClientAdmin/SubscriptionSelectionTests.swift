@@ -33,7 +33,7 @@ struct SubscriptionSelectionTests {
         #expect(pages.allSatisfy { !$0.isEmpty })
     }
 
-    @Test("very long client IDs and filters shorten the pages of subscriptions, and their cursors stay short")
+    @Test("with very long client IDs and filters, a page lists fewer subscriptions and its cursor stays short")
     func longNames() {
         let long = String(repeating: "x", count: 65_534)
         let names = [long + "a", long + "b"]

@@ -10,7 +10,7 @@ struct StatusHistoryTests {
         return history
     }
 
-    @Test("the status history divides each sample among the points in time that it overlaps")
+    @Test("a sample that spans several intervals of the status history is divided among them proportionally")
     func resampling() {
         let points = self.history([(5, 1000), (15, 1100), (25, 1300)]).points(.hour, until: 30)
         let expected: [[Double]] = [[], [50, 15, 5], [150, 30, 10], [100, 15, 5]]
@@ -33,7 +33,7 @@ struct StatusHistoryTests {
     }
 
     @Test(
-        "a time series covers its whole range with a bounded number of points",
+        "a status time series has no gaps and keeps a bounded number of points, at different sampling rates",
         arguments: HistoryRange.allCases,
         [0.25, 1, 1.125]
     )

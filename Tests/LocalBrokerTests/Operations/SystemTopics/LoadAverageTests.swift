@@ -16,7 +16,10 @@ struct LoadAverageTests {
         #expect(abs(average.perMinute - 300) < 0.01)
     }
 
-    @Test("a load average decays to 1/e after one idle window", arguments: [60.0, 300, 900])
+    @Test(
+        "a load average falls to 1/e of its value after a whole averaging period without traffic",
+        arguments: [60.0, 300, 900]
+    )
     func decay(window: Double) {
         var average = LoadAverage(windowSeconds: window)
         average.add(1_000_000, in: 1e9 * window)

@@ -86,7 +86,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("statistics that are added to $SYS reach the first client and are polled at each interval")
+    @Test("additional statistics registered for $SYS reach the first subscriber and are refreshed at each interval")
     func others() async throws {
         let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
         let calls = Atomic<Int>(0)

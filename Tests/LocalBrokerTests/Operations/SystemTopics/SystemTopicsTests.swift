@@ -35,7 +35,7 @@ struct SystemTopicsTests {
         #expect(names == ["uptime", "retained messages/count", "messages/stored", "store/messages/count"])
     }
 
-    @Test("statistics that are added to $SYS are published with the broker's own, and again only when they change")
+    @Test("additional statistics registered for $SYS appear in the first update, and later only when they change")
     func others() {
         var topics = SystemTopics()
         let status = BrokerStatus()

@@ -45,7 +45,7 @@ struct PacketFinderTests {
         #expect(count == 0)
     }
 
-    @Test("a traced PUBLISH shows the topic behind its alias, and a truncated payload")
+    @Test("a client trace resolves the topic alias of a PUBLISH to its topic, and truncates a long payload")
     func publishes() throws {
         let long = ByteBuffer(repeating: 65, count: 1000)
         var first = Publish(topic: "plant/1", payload: long, qos: .atLeastOnce, packetID: 9)
