@@ -133,14 +133,14 @@ struct HTTPAuthServiceTests {
         #expect(await self.outcome(service.logIn(self.login)) == "denied")
     }
 
-    @Test("an EMQX ACL is refused if its filter contains a client's name that would be read as a placeholder like %c")
+    @Test("an EMQX ACL is refused if a filter contains a user name or client ID that looks like a placeholder, like %c")
     func placeholderName() {
         #expect(throws: AccessFileError.self) {
             try EMQXRules(names: ["%c", "other"]).grant(.object(["all": .array([.string("users/%c/#")])]))
         }
     }
 
-    @Test("the authentication service's superuser response decides whether a client's topics are checked")
+    @Test("a client is exempt from topic authorization only if the authentication service says it is a superuser")
     func superuser() async throws {
         for (status, expected) in [(200, "unrestricted"), (403, "accepted"), (500, "unavailable")] {
             let script = Script((200, ""), (status, ""))
@@ -150,7 +150,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("a go-auth subscription needs both subscribe and read access")
+    @Test("with a go-auth service, a subscription is allowed only if both subscribe and read access are granted")
     func subscription() async throws {
         let request = TopicRequest(isSubscription: true, topic: "t", qos: 1, retain: false, clientID: "c")
         for (status, expected) in [(200, TopicDecision.allowed), (403, .denied), (500, .unavailable)] {
@@ -160,7 +160,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("an outage of the authentication service and its end are logged without secrets")
+    @Test("the start and end of an authentication service outage are logged without revealing secrets")
     func logging() async throws {
         let script = Script((200, "secret"), (204, ""), (204, ""))
         let service = try script.service(.emqx)
@@ -169,7 +169,7 @@ struct HTTPAuthServiceTests {
         #expect(!script.log.contains("secret"))
     }
 
-    @Test("an authentication service that fails intermittently is logged once in ten seconds")
+    @Test("intermittent failures of the authentication service are logged at most once every ten seconds")
     func logLimit() {
         var reports = OutageReports()
         let start = ContinuousClock.now

@@ -40,7 +40,7 @@ struct HTTPSettingsTests {
         #expect(HTTPURL.redacted(text) == "https://***")
     }
 
-    @Test("the address policy restricts the IP addresses in http URLs, but not in https URLs")
+    @Test("the plain HTTP policy limits which IP addresses an http URL may name, but does not apply to https URLs")
     func literals() throws {
         let rows: [(String, Bool, Bool)] = [
             ("http://127.0.0.2", true, true), ("http://[::1]", true, true), ("http://10.0.0.1", false, true),
@@ -53,7 +53,7 @@ struct HTTPSettingsTests {
         }
     }
 
-    @Test("a host name resolves only to allowed addresses, with those that failed to connect listed last")
+    @Test("resolving an http URL's host returns only the addresses that the policy allows, with failed addresses last")
     func resolution() async throws {
         let all = try ["192.0.2.1", "10.0.0.1", "10.0.0.2"].map { try SocketAddress(ipAddress: $0, port: 80) }
         let lookup = MultiThreadedEventLoopGroup.singleton.next().makeSucceededFuture(all)
@@ -88,7 +88,7 @@ struct HTTPSettingsTests {
         }
     }
 
-    @Test("the error for an invalid HTTP authentication setting begins with its flag")
+    @Test("the error message for an invalid HTTP authentication setting begins with the setting's command-line flag")
     func validation() {
         let changes: [String: (inout HTTPAuthConfiguration) -> Void] = [
             "--auth-url": { $0.url = "http://192.0.2.1" },

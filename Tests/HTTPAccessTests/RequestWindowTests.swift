@@ -37,7 +37,7 @@ struct RequestWindowTests {
     }
 
     @Test(
-        "a timeout fails the queued requests only if the authentication service has stopped responding",
+        "when an authentication request times out, queued requests fail only if the service has stopped responding",
         arguments: [false, true]
     )
     func timeout(hasResponded: Bool) {

@@ -7,7 +7,7 @@ import Testing
 struct SuspicionTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test("one confirmation shortens a suspicion's timeout from 6 s to 1.5 s in a LAN cluster of five")
+    @Test("in a five-node LAN cluster, a second accuser cuts the timeout for a suspected member from 6 s to 1.5 s")
     func confirmation() {
         var suspicion = Suspicion(from: "a", members: 5, profile: .lan, now: self.start)
         #expect(suspicion.deadline(witnesses: 3) - self.start == .milliseconds(6_000))
@@ -16,7 +16,7 @@ struct SuspicionTests {
         #expect(suspicion.deadline(witnesses: 2) - self.start == .milliseconds(1_500))
     }
 
-    @Test("a suspicion counts one confirmation per member, and none from the original accuser")
+    @Test("each member can confirm a suspicion only once, and the original accuser cannot confirm it")
     func same() {
         var suspicion = Suspicion(from: "a", members: 9, profile: .wan, now: self.start)
         let isOwn = suspicion.confirm(from: "a")
@@ -67,7 +67,7 @@ struct HoldUpTests {
         _ = core.onPacket(PacketCodec.encode(parts, withCRC: false), from: self.address, now: now)
     }
 
-    @Test("a node that stalls extends its existing suspicions by the length of the stall, but not newer ones")
+    @Test("after a node stalls, only the suspicions that began before the stall are extended by the stall's length")
     func postponed() throws {
         var core = GossipCore(
             .init(
@@ -91,7 +91,7 @@ struct HoldUpTests {
         #expect(core.suspicions["after"]?.start == end)
     }
 
-    @Test("a refutation is sent at once even just after a gossip round, but at most every ten milliseconds")
+    @Test("a suspected node sends its refutation without waiting for a gossip round, but at most once every 10 ms")
     func refutesAtOnce() throws {
         let own = try #require(NodeAddress(bytes: [10, 0, 0, 1], port: 7_946))
         var core = GossipCore(
@@ -119,7 +119,9 @@ struct HoldUpTests {
 
 @Suite("Suspicion of a member that refutes")
 struct RefutedSuspicionTests {
-    @Test("an accusation of a higher incarnation starts a new suspicion instead of confirming the old one")
+    @Test(
+        "accusing a suspected member at a higher incarnation starts a new suspicion instead of confirming the old one"
+    )
     func restarted() throws {
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
         let address = try #require(NodeAddress(bytes: [10, 0, 0, 1], port: 7_946))
@@ -159,7 +161,9 @@ struct BroadcastQueueTests {
         #expect(taken == [self.bytes(10, 2)])
     }
 
-    @Test("a newer gossip broadcast replaces the older one in a long queue, however often that has been sent")
+    @Test(
+        "in a long queue, a new gossip broadcast about a member replaces the old one, whatever its transmission count"
+    )
     func replaceOneOfMany() {
         var queue = BroadcastQueue()
         for index in 0..<60 {
@@ -225,7 +229,7 @@ struct BroadcastQueueTests {
         #expect(queue.count == 1)
     }
 
-    @Test("a gossip broadcast leaves the queue after its last transmission")
+    @Test("a gossip broadcast leaves the queue once it has been sent the maximum number of times")
     func limit() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("a"), self.bytes(10, 1))

@@ -120,7 +120,7 @@ private struct Neighbour {
 @Suite("Forwarding the intents of Serf agents")
 struct AgentIntentTests {
     @Test(
-        "a leave intent is forwarded unchanged, including fields that only agents read",
+        "a node forwards a Serf leave intent unchanged, including the fields that only Serf agents read",
         arguments: [[1, 4], [1, 2]]
     )
     func prune(agents: [UInt8]) {
@@ -156,7 +156,7 @@ struct AgentIntentTests {
         #expect(node.core.statistics.ignored == 36)
     }
 
-    @Test("a node refutes a false leave intent once, with a join intent of a later time")
+    @Test("a node refutes a false Serf leave intent about itself once, by sending a join intent with a later time")
     func refutation() throws {
         var node = Neighbour()
         let leave = SerfIntent(kind: .leave, node: "s3", time: 40).encoded().hex
@@ -171,7 +171,7 @@ struct AgentIntentTests {
 
 @Suite("Two nodes with the same name")
 struct AgentConflictTests {
-    @Test("a name conflict query from the name's holder or claimant gets the same response as from a Serf agent")
+    @Test("a node responds as a Serf agent would to a conflict query from either node that uses the disputed name")
     func responses() {
         var node = Neighbour()
         let holder = node.hear(Captured.holderQuery).filter { $0.hex.hasPrefix("05") }
@@ -198,7 +198,7 @@ struct AgentConflictTests {
         #expect(node.core.phase == .running)
     }
 
-    @Test("a Serf agent that takes a node's name is reported as a conflict, but an earlier run of that node is not")
+    @Test("a node reports a name conflict if a Serf agent uses its name, but not if its own earlier run is announced")
     func rivals() {
         var node = Neighbour("s1", at: 1, agents: [2])
         var previous = Neighbour.alive("s1", at: 8)

@@ -107,7 +107,7 @@ struct QueryTests {
         #expect((response.time, response.id, response.from) == (3, 7, "me"))
     }
 
-    @Test("without a cluster key, only members get query responses, so that they cannot be reflected to others")
+    @Test("without a cluster key, a node sends no response to a Serf query whose reply address is not another member's")
     func reflection() {
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
         var open = Self.core()
@@ -215,7 +215,7 @@ struct QueryTests {
 
     // MARK: Responding
 
-    @Test("a Serf key query is passed to the shell, and its outcome is sent back only before the deadline")
+    @Test("the outcome of a Serf key operation is sent to the querying node only if the query has not timed out")
     func keys() throws {
         var core = Self.core(hasKeys: true)
         let operation = KeyOperation.add(CapturedKeys.new)
@@ -368,7 +368,7 @@ struct QueryTests {
         #expect(core.serf.running == nil)
     }
 
-    @Test("a joining node learns the query clock, so that its queries are not mistaken for old ones")
+    @Test("a joining node learns the cluster's Lamport clock for Serf queries, so its own queries do not appear old")
     func clock() throws {
         let simulation = Simulation(seed: 4)
         #expect(simulation.startCluster(2))
@@ -378,7 +378,7 @@ struct QueryTests {
         #expect(late.core.serf.queries.clock == 5_000)
     }
 
-    @Test("a running Serf query ignores acknowledgements, and responses from non-members or to other queries")
+    @Test("a node collecting responses to its Serf query ignores acks, non-members and responses to other queries")
     func outsiders() throws {
         var core = Self.core(hasKeys: true)
         let now = core.now

@@ -24,7 +24,7 @@ struct SerfFormTests {
         }
     }
 
-    @Test("the clocks in a Serf agent's user state are decoded, and this node's survive a round trip")
+    @Test("Lamport clocks are decoded from a Serf agent's push/pull state, and survive encoding and decoding")
     func clock() throws {
         let packet = try #require(GoldenPacket.streams.first { $0.id == "tcp-pushpull-3nodes" })
         var decoder = StreamDecoder()

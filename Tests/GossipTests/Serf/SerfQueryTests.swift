@@ -166,7 +166,7 @@ struct SerfFilterTests {
         SerfFilter.admit(filters, name: "n1", tags: Self.tags)
     }
 
-    @Test("a Serf query without a filter matches every node, and one with names matches only those nodes")
+    @Test("a Serf query without a filter matches every node, and one with a name filter matches only the named nodes")
     func names() {
         #expect(Self.admits())
         #expect(Self.admits(Self.names(["n0", "n1"])))

@@ -8,7 +8,7 @@ import Testing
 @Suite("Bounds of simulated clusters", .ownThread)
 struct BoundsTests {
     @Test(
-        "every node declares an unresponsive host dead within the time that the profile predicts",
+        "every node declares an unresponsive host dead within the time calculated from the gossip timing profile",
         arguments: [3, 5, 10, 16, 17, 50],
         [GossipProfile.lan, .wan, .local]
     )

@@ -10,7 +10,7 @@ struct FaultTests {
     private static let seeds = Seeds.first(4)
 
     @Test(
-        "many nodes that join at once through one seed converge within three seconds, or twenty with loss",
+        "many nodes that join at once through one seed converge within 3 s, or within 20 s with 10% packet loss",
         arguments: [0.0, 0.1]
     )
     func massJoin(loss: Double) {
@@ -66,7 +66,7 @@ struct FaultTests {
     }
 
     @Test(
-        "a ten-minute partition heals within seconds, and the merge declares no node dead",
+        "after a ten-minute network partition ends, the nodes reunite within seconds and declare no member dead",
         arguments: TestEnvironment.scaled([4], full: [4, 16, 40])
     )
     func longPartition(size: Int) {
@@ -88,7 +88,7 @@ struct FaultTests {
         }
     }
 
-    @Test("a partition between two survivors heals within two seconds, even if 38 other members are dead")
+    @Test("the last two live nodes of a 40-node cluster find each other within two seconds after a partition ends")
     func partitionAmongTheLost() {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
@@ -119,7 +119,7 @@ struct FaultTests {
     }
 
     @Test(
-        "a node that restarts every two seconds causes no false failures of other nodes",
+        "a node that restarts every two seconds causes no other node to be declared dead",
         arguments: TestEnvironment.scaled([3, 10], full: [3, 10, 20])
     )
     func flapping(size: Int) {
@@ -154,7 +154,7 @@ struct FaultTests {
         }
     }
 
-    @Test("two runs of a node that joined different partitions do not keep replacing each other")
+    @Test("if a node restarts once on each side of a partition, the membership stabilizes after the partition ends")
     func twoStarts() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -194,7 +194,10 @@ struct FaultTests {
         }
     }
 
-    @Test("a node that restarts at once without a seed is found by the others", arguments: [2, 5])
+    @Test(
+        "a node that crashes and immediately restarts without seeds is found by the other members",
+        arguments: [2, 5]
+    )
     func rebornAtOnce(size: Int) {
         for seed in Seeds.first(30) {
             let simulation = Simulation(seed: seed)
@@ -211,7 +214,10 @@ struct FaultTests {
         }
     }
 
-    @Test("a node that missed a leave learns of it as soon as it suspects that member", arguments: [20, 33])
+    @Test(
+        "a node that missed a member's graceful leave learns of the leave as soon as it suspects that member",
+        arguments: [20, 33]
+    )
     func missedLeave(size: Int) {
         var suspicions = 0
         for seed in Seeds.first(8) {

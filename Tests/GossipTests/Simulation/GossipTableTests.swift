@@ -10,7 +10,7 @@ struct GossipTableTests {
         Int($0)
     }
 
-    @Test("the tables of detection times, false deaths and dissemination times are printed")
+    @Test("the gossip simulation prints tables of detection times, false deaths and dissemination times")
     func table() {
         let tables = Self.sizes.flatMap { size in
             [true, false].map { GossipTable(size: size, usesLifeguard: $0) }

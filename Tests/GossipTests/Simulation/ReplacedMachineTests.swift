@@ -6,7 +6,7 @@ import Testing
 @Suite("Replaced machines and duplicate names")
 struct ReplacedMachineTests {
     @Test(
-        "the cluster finds a seed that restarts without its data within the seed discovery time",
+        "if a seed node restarts without its data, the cluster finds it within the seed discovery time",
         arguments: [0, 2, 300] as [Int64],
         [false, true]
     )
@@ -26,7 +26,7 @@ struct ReplacedMachineTests {
     }
 
     @Test(
-        "no node gives up its name when a node joins two clusters that use the same node names",
+        "if a new node connects two clusters that use the same node names, no node gives up its name",
         arguments: 1...5 as ClosedRange<UInt64>
     )
     func twoClusters(seed: UInt64) {
@@ -60,7 +60,7 @@ struct ReplacedMachineTests {
     }
 
     @Test(
-        "a replaced machine that returns gives up its name, and then sends nothing",
+        "an old machine that returns after being replaced gives up its node name and stops gossiping",
         arguments: 1...5 as ClosedRange<UInt64>
     )
     func returningMachine(seed: UInt64) {
@@ -78,7 +78,7 @@ struct ReplacedMachineTests {
     }
 
     @Test(
-        "if a replaced machine returns while its replacement is stalled, only the one that the cluster knows keeps running",
+        "if an old machine returns while its replacement is stalled, only the one that peers list keeps running",
         arguments: 1...3 as ClosedRange<UInt64>,
         [4, 15] as [Int64]
     )

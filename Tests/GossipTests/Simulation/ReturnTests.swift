@@ -41,7 +41,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "when a cluster's first node restarts without seeds, the others find it before it serves clients",
+        "when a cluster's first node restarts without seeds, its peers find it before it starts serving clients",
         arguments: [2, 3, 5, 20],
         Exit.allCases
     )
@@ -85,7 +85,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("a node that remembers its members finds them from another address, however long it was down")
+    @Test("a node that restarts at a new address rejoins through its remembered members, however long it was down")
     func elsewhere() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -141,7 +141,7 @@ struct ReturnTests {
         #expect(simulation.nodes[0].alive == ["n1", "n2"])
     }
 
-    @Test("a Serf agent that has left gets no rejoin probes")
+    @Test("a node does not try to reconnect to a Serf agent that has left gracefully")
     func agents() throws {
         let simulation = Simulation(seed: 1)
         simulation.settledCluster(2)

@@ -133,7 +133,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a broken path between two members causes no failure, because others probe indirectly")
+    @Test("if two members cannot reach each other, indirect probes keep both from being declared dead")
     func partialPartition() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)

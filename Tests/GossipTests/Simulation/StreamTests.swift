@@ -84,7 +84,7 @@ struct StreamTests {
     }
 
     @Test(
-        "a simulated stream retransmits a lost response, which is ignored once the initiator has given up",
+        "a simulated stream retransmits a lost response, and the initiator accepts it unless it has already timed out",
         arguments: [2_000, 4_000]
     )
     func lostResponse(healed: Int64) {
@@ -137,7 +137,7 @@ struct StreamTests {
         #expect(self.taken == 0)
     }
 
-    @Test("a simulated stream sends its request only when its stalled initiator resumes")
+    @Test("if the initiator of a simulated stream stalls, its request is sent only after the stall ends")
     func heldUp() {
         self.run(to: 5)
         self.simulation.pause(self.initiator, for: .milliseconds(1_000))

@@ -59,7 +59,7 @@ struct GossipNodeTests {
         }
     }
 
-    @Test("external proof of death reaches every node without a failed probe")
+    @Test("when confirmDead reports a member dead on one node, every node learns of the death without probing")
     func confirmDead() async throws {
         var profile = GossipProfile.lan
         profile.probeInterval = .hours(1)
@@ -166,7 +166,7 @@ struct GossipNodeTests {
         for node in [early, late] { await node.node.shutdown() }
     }
 
-    @Test("a node joins a seed that is given by host name, and advertises the address that routes to it")
+    @Test("a node joins a seed given by host name, and advertises the local address from which it reaches that seed")
     func seedByName() async throws {
         let first = try await TestNode.start("a", bind: "127.0.0.1")
         let second = try await TestNode.start(

@@ -11,7 +11,7 @@ struct KeyMismatchesTests {
         try #require(NodeAddress(literal: host, port: 7_946))
     }
 
-    @Test("a cluster key counts as rejected after mismatches with two nodes, but not with one dual-stack node")
+    @Test("a member blames its own cluster key if two nodes have another key, but not if one dual-stack node does")
     func majority() throws {
         var mismatches = KeyMismatches(now: self.start)
         mismatches.onMismatchedResponse(from: try self.address("10.0.0.1"), now: self.start)
@@ -22,7 +22,7 @@ struct KeyMismatchesTests {
         #expect(!mismatches.isRejected(hasJoined: true, now: self.start + TimeAmount.minutes(2)))
     }
 
-    @Test("a new node considers its key rejected by a seed that started late, unless the seed also tries to join it")
+    @Test("if a late-starting seed has another cluster key, a new node blames its own key unless the seed contacts it")
     func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)

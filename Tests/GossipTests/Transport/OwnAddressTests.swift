@@ -91,7 +91,7 @@ struct OwnAddressTests {
         #expect(own.warning == row.warning)
     }
 
-    @Test("an advertised address gets a warning if it has the wrong family, or is public without a cluster key")
+    @Test("advertising an IP family that is not bound, or a public address without a cluster key, causes a warning")
     func evaluate() {
         func warning(_ address: String, bind: String) -> OwnAddress.Warning? {
             OwnAddress.evaluate(Self.address(address), bind: Self.address(bind), isEncrypted: false).warning
@@ -124,7 +124,9 @@ struct OwnAddressTests {
         }
     }
 
-    @Test("a seed that resolves to loopback determines the advertised address only if it explicitly names loopback")
+    @Test(
+        "a seed that resolves to loopback makes a node advertise loopback only if given as localhost or a loopback IP"
+    )
     func ownName() {
         let isTaken = { (host: String, address: String) in
             OwnAddress.isRoute(Self.address(address), of: host, bind: Self.address("0.0.0.0"))

@@ -149,7 +149,7 @@ struct SecureClusterTests {
         #expect(throws: GossipError.closed) { try secure.node.setKeyRing(Self.ring(1)) }
     }
 
-    @Test("a gossip label of more than 255 bytes is an error, and so is a packet size too small for the overhead")
+    @Test("a gossip label over 255 bytes is rejected, as is a packet size limit that leaves no room for encryption")
     func limits() async throws {
         let label = String(repeating: "x", count: 256)
         await #expect(throws: GossipError.invalidLabel(label)) { _ = try await TestNode.start("n", label: label) }

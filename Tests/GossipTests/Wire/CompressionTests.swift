@@ -20,13 +20,13 @@ struct CompressionTests {
         #expect(content.isEmpty || (try? LZW.decompress(LZW.compress(content)[...], limit: 1 << 20)) == content)
     }
 
-    @Test("at least three captured gossip packets are smaller than their uncompressed content")
+    @Test("the captured gossip packets include at least three that compression made smaller")
     func captureCount() {
         #expect(Self.captures.count { $0.bytes.count < $0.innerHex[0].count / 2 } >= 3)
     }
 
     @Test(
-        "LZW survives a round trip at every code width and with full tables",
+        "data survives LZW compression and decompression at every code width, even when the code table fills up",
         arguments: [1, 2, 4, 16, 256],
         [0, 1, 2, 300, 5_000, 70_000]
     )

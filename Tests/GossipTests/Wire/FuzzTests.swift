@@ -17,7 +17,7 @@ struct FuzzTests {
     }
 
     @Test(
-        "a truncated gossip packet is rejected, incomplete or partly decoded, and is never read past its end",
+        "decoding a gossip packet that is truncated at any length never reads past the packet's end",
         arguments: GoldenPacket.plain
     )
     func truncation(packet: GoldenPacket) {

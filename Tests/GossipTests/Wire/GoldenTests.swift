@@ -18,7 +18,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "each captured gossip stream decodes to its expected messages, whole and byte by byte",
+        "each captured gossip stream decodes to its expected messages, whether it arrives at once or byte by byte",
         arguments: GoldenPacket.streams
     )
     func stream(packet: GoldenPacket) throws {
@@ -70,7 +70,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "each captured encrypted or labelled stream decodes to its expected messages, whole and byte by byte",
+        "each captured encrypted or labelled stream decodes correctly, whether it arrives at once or byte by byte",
         arguments: GoldenPacket.sealedStreams
     )
     func sealedStream(packet: GoldenPacket) throws {

@@ -16,7 +16,7 @@ struct GossipFuzzTarget: FuzzTarget {
     @Test("the gossip packet fuzz target passes on its seeds and regression inputs")
     func corpus() throws { try Self.checkCorpus() }
 
-    @Test("an empty compressed or encrypted layer is an error, and is not continued by later input")
+    @Test("a gossip stream whose compressed or encrypted content is empty fails instead of waiting for more input")
     func emptyLayer() {
         var generator = SplitMix64(seed: 1)
         let compressed: [UInt8] = [9, 0x81, 0xA3, 0x42, 0x75, 0x66, 0xA2, 1, 1]

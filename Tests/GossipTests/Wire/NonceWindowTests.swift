@@ -12,7 +12,7 @@ struct NonceWindowTests {
         return bytes[...]
     }
 
-    @Test("the replay window remembers the latest N nonces, and never holds more than twice that number")
+    @Test("a replay protection window of size N remembers the latest N nonces, and never holds more than 2N")
     func bound() {
         var window = NonceWindow(generationMax: 100)
         for number in 0..<1_000 {

@@ -23,7 +23,7 @@ struct SealingTests {
     }
 
     @Test(
-        "a gossip packet is read only with the same label and key, and the error names the mismatch",
+        "reading a gossip packet with the wrong label or key fails with an error that names the mismatch",
         arguments: Self.kinds.indices
     )
     func foreign(index: Int) throws {
@@ -166,7 +166,7 @@ struct SealingTests {
         }
     }
 
-    @Test("plaintext that is appended to an encrypted gossip stream cannot complete its message")
+    @Test("an encrypted gossip stream with half a message is refused, even if the rest follows in plaintext")
     func injected() throws {
         var generator = SeededGenerator(seed: 2)
         let kind = Sealing(ring: Self.ring)

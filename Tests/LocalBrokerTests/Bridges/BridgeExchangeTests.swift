@@ -20,7 +20,7 @@ struct BridgeExchangeTests {
         UnfinishedExchanges(of: state, window: window, nowMilliseconds: 10_000)
     }
 
-    @Test("the number of a bridge's QoS 2 messages that count as possibly sent is limited by its send window")
+    @Test("a bridge assumes that only the queued QoS 2 messages within its send window may have been sent")
     func window() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -34,7 +34,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 2).hasDropped)
     }
 
-    @Test("QoS 2 messages that were queued for a bridge after a failover do not count as possibly sent")
+    @Test("after a failover, a bridge assumes that restored QoS 2 messages may have been sent, but not newer messages")
     func failover() {
         var state = SessionState()
         self.append(2, to: &state)
@@ -43,7 +43,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 20).packetIDs == [1, 2])
     }
 
-    @Test("the identifiers that a bridge may have sent include stored ones, even if they wrap around or have a gap")
+    @Test("a bridge's possibly sent packet identifiers include those only in storage, even if they wrap or have a gap")
     func tail() {
         var state = SessionState()
         state.queue.lastPacketID = 65_533
@@ -54,7 +54,7 @@ struct BridgeExchangeTests {
     }
 
     @Test(
-        "after a failover, the identifiers that a bridge may have sent are found in a queue that is only in storage",
+        "after a failover, a bridge finds the packet identifiers it may have sent in a queue that is only in storage",
         arguments: [false, true]
     )
     func unreadQueue(isPaged: Bool) {
@@ -89,7 +89,7 @@ struct BridgeExchangeTests {
         }
     }
 
-    @Test("a bridge's stored pending PUBRELs are restored to their session, and invalid or orphaned ones are not")
+    @Test("stored records of PUBRELs that a bridge must still send are restored, unless invalid or without a session")
     func storedReleases() {
         var stored = StoredReleases()
         for name in ["pubrel/1/5", "pubrel/1/0", "pubrel/2/5", "pubrel/3/5"] {

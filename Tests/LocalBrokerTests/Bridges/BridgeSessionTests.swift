@@ -49,7 +49,7 @@ struct BridgeSessionTests {
 
     private func texts(_ numbers: Range<Int>) -> [String] { numbers.map { "\($0)" } }
 
-    @Test("a bridge upgrades and queues QoS 0 messages while it is not forwarding, even across a restart")
+    @Test("a bridge that is not forwarding queues QoS 0 messages at a higher QoS, and keeps them across a restart")
     func upgrade() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         try await TestBroker.run(configuration) { test in
@@ -146,7 +146,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a bridge keeps its QoS 2 identifiers and No Local over a restart, and resends only once its window opens")
+    @Test("after a restart, a bridge resumes QoS 2 flows with the same packet identifiers once its send window opens")
     func restart() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         var sent: [UInt16] = []
@@ -190,7 +190,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a full bridge queue discards expired messages, even behind a live one, instead of a new message")
+    @Test("a full bridge queue makes room for a new message by discarding expired messages, even from its middle")
     func expiredInFullQueue() async throws {
         try await TestBroker.run(self.configuration(BridgeSessionPolicy(queueBytes: 1_000))) { test in
             let bridge = try await self.subscribed(test)
@@ -248,7 +248,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("on a full disk, a bridge drops and counts live QoS 0 messages but still queues retained ones")
+    @Test("on a full disk, a bridge drops and counts newly published QoS 0 messages but still queues retained messages")
     func fullDisk() async throws {
         try await TemporaryDirectory.with { directory in
             var configuration = self.configuration()
@@ -299,7 +299,7 @@ struct BridgeSessionTests {
     }
 
     @Test(
-        "a bridge stays connected when its incoming messages exceed the local broker's limits",
+        "a bridge stays connected when messages from the remote broker exceed the local broker's limits",
         arguments: [false, true]
     )
     func incomingLimits(allowsRetained: Bool) async throws {
@@ -320,7 +320,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a bridge can reuse an unreleased QoS 2 identifier after its receipts are cleared")
+    @Test("after a bridge's QoS 2 receipts are cleared, a packet identifier can be reused without a PUBREL")
     func clearReceipts() async throws {
         try await TestBroker.run(self.configuration(storage: MemoryStorage())) { test in
             let subscriber = try await test.connect("s")
@@ -358,7 +358,7 @@ struct BridgeSessionTests {
         #expect(log.inFlight == 2)
     }
 
-    @Test("a backlog of unstored messages applies backpressure to publishers, unless the disk makes no progress")
+    @Test("publishers are slowed while too many bridge messages wait to be stored, unless the disk makes no progress")
     func unstoredBacklog() {
         var backlog = UnstoredBacklog()
         let now = NIODeadline.uptimeNanoseconds(1)

@@ -30,7 +30,7 @@ struct ReplayBufferTests {
         #expect(self.times(replica) == Array(4...10))
     }
 
-    @Test("trimming the failover replay buffer evicts the oldest messages and records the gap")
+    @Test("trimming the failover replay buffer evicts the oldest messages and records the time of the last one evicted")
     func eviction() {
         var buffer = self.filled()
         buffer.trim(bytesMax: 70)

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("A connection's failover replay")
 struct ReplayProgressTests {
-    @Test("the replay state for repeated subscriptions to long filters is limited to about 1 MiB")
+    @Test("a client's failover replay stops accepting subscriptions once their filters total about 1 MiB")
     func repeatedSubscriptions() {
         let process = ReplaySubscriber.Process(name: "a", epoch: 1)
         let replay = FailoverReplay(filters: ["#"], seconds: 1, bytesMax: 1 << 16, process: process, now: 0) { _ in }

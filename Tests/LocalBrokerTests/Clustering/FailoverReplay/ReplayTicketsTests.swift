@@ -34,7 +34,9 @@ struct ReplayTicketsTests {
         #expect(starts == [4_900, 4_900, nil, 4_900])
     }
 
-    @Test("a replay ticket from a peer is converted to this node's clock, and expires after its lifetime")
+    @Test(
+        "a peer's failover replay ticket has its times converted to this node's clock, and expires after its lifetime"
+    )
     mutating func clocks() {
         var stopped = self.subscriber(1)
         stopped.ticket = ReplayTicket(time: 100_000, since: 98_000)

@@ -27,7 +27,7 @@ extension CutoverTests {
         return payloads
     }
 
-    @Test("after a session migrates, the source keeps only what a lagging peer sends before its marker")
+    @Test("after a session migrates, the old node queues for it only the messages that precede a lagging peer's marker")
     func leavesWithResidual() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -179,7 +179,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("a lagging peer's backlog is passed on if its session has already migrated to yet another node")
+    @Test("if a session has migrated a second time, a lagging peer's backlog for it is passed on to its newest node")
     func residualFollows() async throws {
         try await TestBroker.run { broker in
             _ = try await self.arrived(at: broker, Claims())
@@ -196,7 +196,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("after a clean start, a session accepts messages from all peers and gets no old residual backlog")
+    @Test("a clean start after a migration discards a lagging peer's backlog, but accepts that peer's new messages")
     func startsOver() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()

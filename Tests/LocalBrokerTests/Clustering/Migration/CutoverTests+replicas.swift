@@ -26,7 +26,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "messages after a migration's marker are stored until the migration ends, and are not sent with the session",
+        "the source of a migration stores messages that follow the marker, but does not transfer them",
         arguments: [false, true]
     )
     func storesBeside(stays: Bool) async throws {

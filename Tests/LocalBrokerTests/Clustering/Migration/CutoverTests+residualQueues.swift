@@ -18,7 +18,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "in a merge, a residual queue yields to a provisional session, even after being encoded and decoded",
+        "when a residual queue is merged with a provisional session, the provisional session takes precedence",
         arguments: [false, true]
     )
     func residualQueueYields(isPostponed: Bool) {

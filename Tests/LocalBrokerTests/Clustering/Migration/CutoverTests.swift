@@ -65,7 +65,7 @@ struct CutoverTests {
         return payloads
     }
 
-    @Test("a migration disconnects the client and captures each node's messages up to that node's marker")
+    @Test("the source of a migration disconnects the client and hands over each node's messages up to its marker")
     func departs() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -105,7 +105,7 @@ struct CutoverTests {
     }
 
     @Test(
-        "after an aborted migration, messages that arrived meanwhile follow the stored ones, once each",
+        "after an aborted migration, the client gets its earlier queue and then the newer messages, each exactly once",
         arguments: [false, true]
     )
     func staysWithTail(isCaptured: Bool) async throws {
@@ -168,7 +168,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("a migrated session delivers its queue, then the messages that follow each node's marker, on any shard")
+    @Test("after a migration, the client gets its transferred queue, then the messages that follow a peer's marker")
     func arrives() async throws {
         for round in 0..<3 {
             try await TestBroker.run { broker in
@@ -214,7 +214,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("an arriving session's routes are announced as persistent, so peers queue for it if this node is down")
+    @Test("the destination of a migration announces the session's routes as persistent even before the session arrives")
     func arrivesPersistent() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
@@ -236,7 +236,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("a client whose claim is refused gets the reason code and leaves no session")
+    @Test("if the claim for a client's session is refused, CONNACK carries the reason code and no session remains")
     func refused() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
@@ -251,7 +251,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("a broker without peers makes no session claims")
+    @Test("a broker without peers does not try to claim a connecting client's session from other nodes")
     func alone() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()

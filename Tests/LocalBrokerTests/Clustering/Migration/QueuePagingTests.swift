@@ -84,7 +84,7 @@ struct QueuePagingTests {
     }
 
     @Test(
-        "an interrupted paged queue migration delivers each message once and in order, and leaves none in storage",
+        "a queue migrated in pages is delivered once, in order, and deleted from storage, even after an interruption",
         arguments: Interruption.allCases
     )
     func migrates(interruption: Interruption) async throws {

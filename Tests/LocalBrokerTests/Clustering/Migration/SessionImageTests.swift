@@ -82,7 +82,7 @@ struct SessionImageTests {
         return subscribed
     }
 
-    @Test("a session image preserves subscriptions, messages at every stage, retained deliveries and receipts")
+    @Test("encoding and decoding a session preserves its subscriptions, queue, retained deliveries and QoS 2 receipts")
     func roundTrip() throws {
         let state = self.state()
         var decoded = try #require(
@@ -174,7 +174,7 @@ struct SessionImageTests {
         #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.expirySeconds == nil)
     }
 
-    @Test("a session image includes the identifiers for which PUBREL is still owed")
+    @Test("a session image includes the packet identifiers for which the broker must still send PUBREL")
     func owedReleases() throws {
         var state = self.state()
         for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }

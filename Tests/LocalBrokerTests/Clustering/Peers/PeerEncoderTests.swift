@@ -40,7 +40,7 @@ struct PeerEncoderTests {
         return texts
     }
 
-    @Test("each peer gets one copy of a message, in order and at its QoS")
+    @Test("messages are encoded for each peer once, in order and with their QoS, even if several routes lead to it")
     func copies() {
         let driver = Driver()
         for peer: PeerSlot in [5, 0, 5] { #expect(driver.add(1, peer: peer)) }
@@ -68,7 +68,7 @@ struct PeerEncoderTests {
     }
 
     @Test(
-        "a peer's outlet counts its records, and drops QoS 0 messages while the peer is offline",
+        "a peer's outlet counts the messages that it buffers, and drops QoS 0 messages while the peer is offline",
         arguments: [false, true]
     )
     func outlet(isOffline: Bool) async throws {

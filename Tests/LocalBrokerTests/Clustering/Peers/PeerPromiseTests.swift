@@ -82,7 +82,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("detaching a peer releases the acknowledgements that wait for it")
+    @Test("when a peer is removed from the broker, publishers get the PUBACKs that were waiting for that peer")
     func absent() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)

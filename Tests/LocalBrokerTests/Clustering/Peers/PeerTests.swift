@@ -25,7 +25,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a peer with one matching filter gets no more than the QoS it asked for")
+    @Test("a message is forwarded to a peer at no higher QoS than that of the peer's only matching filter")
     func qos() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -123,7 +123,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a congested cluster link applies backpressure to a retained message's publisher even without subscribers")
+    @Test("a congested cluster link slows a publisher of retained messages even if the peer has no subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let peer = try await broker.attachPeer("b")
@@ -144,7 +144,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a detached peer causes no backpressure and gets no messages")
+    @Test("a peer that has been removed from the broker causes no backpressure and gets no messages")
     func detach() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -176,7 +176,7 @@ struct PeerTests {
         }
     }
 
-    @Test("SUBACK waits for the peers, and a client that unsubscribes meanwhile gets no retained message")
+    @Test("SUBACK waits until peers know the filter, and a client that unsubscribes meanwhile gets no retained message")
     func subAckWaits() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())

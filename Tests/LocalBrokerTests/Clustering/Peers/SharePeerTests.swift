@@ -155,7 +155,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("when the last local member's session ends, its unacknowledged messages go to a peer's member")
+    @Test("when a share group's last local session ends, its unacknowledged messages go to a group member on a peer")
     func redistributed() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -193,7 +193,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("share group members on a peer without a cluster link are chosen only if the group has no other members")
+    @Test("share group members on a peer whose link is down get messages only if the group has no other members")
     func unlinked() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]
@@ -214,7 +214,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "if all members of a share group are offline, a message goes to a peer's member only if none is local",
+        "if all members of a share group are offline, a local member is preferred to a member on a peer",
         arguments: [true, false]
     )
     func offline(isPersistent: Bool) async throws {

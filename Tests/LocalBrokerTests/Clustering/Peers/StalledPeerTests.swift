@@ -11,7 +11,9 @@ struct StalledPeerTests {
         try await peer.broker.linkLoop.submit { peer.outlet.value.waits.count }.get()
     }
 
-    @Test("PUBACK does not wait for a stalled peer without persistent subscribers once another peer has the message")
+    @Test(
+        "once one peer has a retained message, PUBACK waits for a stalled peer only if it has a persistent subscriber"
+    )
     func stalled() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let healthy = try await broker.attachPeer("b", confirms: false)
@@ -34,7 +36,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "a retained message is acknowledged once a peer has written it, unless that peer has a persistent subscriber"
+        "a peer's write is enough to acknowledge a retained message, unless the peer has a persistent subscriber"
     )
     func written() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
@@ -57,7 +59,7 @@ struct StalledPeerTests {
         }
     }
 
-    @Test("a retained message does not wait for a stalled peer if another peer confirmed it before the wait began")
+    @Test("PUBACK for a retained message does not wait for a stalled peer if another peer has already confirmed it")
     func earlyConfirmation() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let healthy = try await broker.attachPeer("b", confirms: false)
@@ -73,7 +75,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "an acknowledgement stops waiting for a stalled peer only if a separate node has confirmed the message",
+        "an acknowledgement stops waiting for a stalled peer only if another node has confirmed a second copy",
         arguments: [false, true],
         [false, true]
     )

@@ -14,7 +14,7 @@ struct DeliveryHistoryTests {
 
     private func id(_ sequence: UInt64) -> MessageID { MessageID(stream: 1, sequence: sequence) }
 
-    @Test("each session reads only its own recent acknowledgements after their shared ring buffer wraps")
+    @Test("when the shared ring buffer of recent acknowledgements wraps, each session still reads only its own entries")
     func ring() {
         var ring = RecentAcknowledgements()
         let overwritten: UInt64 = ring.append(self.id(0), after: 0)
@@ -48,7 +48,7 @@ struct DeliveryHistoryTests {
     }
 
     @Test(
-        "a record's identity is read correctly with and without an expiry field",
+        "a message's ID is read correctly from its stored record, whether or not the record has an expiry field",
         arguments: [0, 9] as [UInt64],
         [false, true]
     )
@@ -65,7 +65,7 @@ struct DeliveryHistoryTests {
     }
 
     @Test(
-        "a delivery history that is loaded from its stored rows has exactly the inserted deliveries",
+        "a delivery history that is stored and loaded again contains exactly the deliveries that were added to it",
         arguments: [3, 20, 200] as [UInt64]
     )
     func model(batch: UInt64) throws {
@@ -122,7 +122,7 @@ struct DeliveryHistoryTests {
         #expect(stored.unusedNames == names)
     }
 
-    @Test("a full delivery history evicts the streams with the fewest deliveries, except the one in use")
+    @Test("a full delivery history forgets the message streams with the fewest deliveries, but never the stream in use")
     func streams() {
         var history = DeliveryHistory()
         let all: [UInt64] = [1, 2, 3, 4, 5]
@@ -138,7 +138,7 @@ struct DeliveryHistoryTests {
         #expect(history.all.runCount == 3)
     }
 
-    @Test("a session's history includes its recent acknowledgements, and expires later than its ledger")
+    @Test("a session's delivery history includes its recent acknowledgements, and outlasts the session's ledger")
     func lifetime() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         try broker.connect("a", expiry: 600).breakOff()

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Sessions that end while a member is absent")
 struct EndedSessionLogTests {
-    @Test("a session number that is reused after a restart does not end the copy of another client's session")
+    @Test("a report that a session has ended does not apply to another client's session with the same session number")
     func reusedNumber() {
         var log = EndedSessionLog()
         log.contacts = [LastContact(memberEpoch: 10, ownEpoch: 20)]

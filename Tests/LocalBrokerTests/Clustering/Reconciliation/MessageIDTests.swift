@@ -20,7 +20,7 @@ struct MessageIDTests {
     }
 
     @Test(
-        "a record's message identity and origin are read back separately, whatever form the origin has",
+        "a message's ID and origin are both read back unchanged from its stored record, for every form of origin",
         arguments: 0..<3,
         [false, true]
     )

@@ -51,7 +51,7 @@ struct NumberRunsTests {
         }
     }
 
-    @Test("trimming a set of ranges keeps the lowest and highest ones, and adds no number")
+    @Test("trimming NumberRuns drops the middle ranges and keeps the lowest and highest ranges unchanged")
     func trim() {
         var runs = NumberRuns()
         var ends = NumberRuns()
@@ -65,7 +65,7 @@ struct NumberRunsTests {
         #expect(runs == ends)
     }
 
-    @Test("decoding NumberRuns rejects reversed, overlapping, unordered and missing runs")
+    @Test("decoding NumberRuns fails if its ranges are reversed, overlapping, out of order or fewer than declared")
     func malformed() {
         func decode(_ bounds: [UInt64], count: UInt32) -> NumberRuns? {
             var bytes = ByteBuffer()

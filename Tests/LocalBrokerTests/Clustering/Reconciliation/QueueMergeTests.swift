@@ -52,7 +52,7 @@ struct QueueMergeTests {
         }
     }
 
-    @Test("after a session merge, PUBREL is owed only for QoS 2 identifiers that may be unfinished")
+    @Test("after a session merge, the broker sends PUBREL only for QoS 2 messages that were sent but not completed")
     func releases() {
         var other = SessionState()
         other.queue = self.log([1, 2, 3])
@@ -64,7 +64,7 @@ struct QueueMergeTests {
         #expect(own.owedReleases.all == [2])
     }
 
-    @Test("a queue merge skips only the messages from an outdated replica, even if identifiers wrap or have gaps")
+    @Test("merging an outdated replica's queue adds only messages queued after promotion, even if packet IDs wrap")
     func inherited() {
         let home = SessionHome(node: 7, number: 3)
         var other = SessionState()

@@ -40,7 +40,7 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
-    @Test("a subscription that a session merge adds is not assumed to have received messages older than itself")
+    @Test("a subscription added by a session merge is not assumed to have received messages from before it began")
     func subscriptionStarts() {
         let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
         let added = FilterKey(Array("b".utf8))
@@ -56,7 +56,7 @@ struct SessionMergeTests {
         #expect(own.subscriptionStarts.precede(message: 6, matching: [added]))
     }
 
-    @Test("restored messages that remain in storage count as possibly sent, even if their identifiers have a gap")
+    @Test("restored messages that are only in storage count as possibly sent, despite a gap in packet identifiers")
     func restoredTail() {
         var log = SessionQueue()
         for id: UInt16 in [10, 20] {
@@ -79,7 +79,7 @@ struct SessionMergeTests {
         #expect(decisions == [false, true, true, false])
     }
 
-    @Test("a session merge adds, once and in order, the messages that are neither queued nor acknowledged")
+    @Test("a session merge adds the other copy's messages once and in order, unless already queued or acknowledged")
     func model() {
         let all: [UInt64] = Array(UInt64(1)...40)
         for seed in UInt64(0)..<30 {
@@ -102,7 +102,7 @@ struct SessionMergeTests {
         }
     }
 
-    @Test("a session merge does not treat a share group's delivery as a duplicate of a direct one")
+    @Test("a session merge keeps both deliveries of a message that matched a shared and an ordinary subscription")
     func shares() {
         var own: SessionState = self.state([1])
         let added: SessionQueue = own.merge(self.state([1], group: "$share/g/a/b"))
@@ -110,7 +110,7 @@ struct SessionMergeTests {
     }
 
     @Test(
-        "a merge treats equal messages without identities as duplicates only if one copy came from a replica",
+        "a session merge treats equal messages without message IDs as duplicates only if one came from a replica",
         arguments: [false, true]
     )
     func withoutIdentities(isReplica: Bool) {
@@ -121,7 +121,7 @@ struct SessionMergeTests {
         #expect(added.isEmpty == isReplica)
     }
 
-    @Test("a merge owes PUBREL for the other session's sent QoS 2 messages, unless they are also in flight locally")
+    @Test("after a merge, PUBREL is due for QoS 2 messages that only the other copy of the session had in flight")
     func releases() {
         var own: SessionState = self.state([1], qos: .exactlyOnce)
         var other: SessionState = self.state([1, 2, 3], qos: .exactlyOnce)
@@ -144,7 +144,7 @@ struct SessionMergeTests {
     private func packetIDs(_ log: SessionQueue) -> [UInt16] { log.entries.map(\.packetID) }
 
     @Test(
-        "a session merge keeps the packet identifier of a QoS 2 message in flight unless it could collide",
+        "a session merge keeps the packet identifier of a QoS 2 message in flight unless it could clash with another",
         arguments: [(UInt16(5_000), false, true), (100, false, false), (5_000, true, false)]
     )
     func carriedIdentifiers(last: UInt16, isBridge: Bool, isCarried: Bool) {
@@ -246,7 +246,7 @@ struct SessionMergeTests {
 
     // MARK: Encoding
 
-    @Test("a session image has the ledger and history, and every truncation is rejected")
+    @Test("a session image preserves the session's ledger and delivery history, and is rejected if truncated")
     func image() throws {
         func decode(_ bytes: ByteBuffer) -> SessionState? {
             SessionImage.decode(bytes, subscribed: SessionState(), nowMilliseconds: 0)
@@ -288,7 +288,7 @@ struct SessionMergeTests {
         #expect(decoded.provisional?.expiryPostponedSeconds == 9)
     }
 
-    @Test("a session's provisional flag is stored as a replicated setting, valid only if complete and for that client")
+    @Test("a session's stored provisional flag is replicated, and is ignored if truncated or read for another client")
     func mark() {
         let client = ClientID(text: "a")
         let mark = ProvisionalSession(original: self.home, willPostponedSeconds: 300, expiryPostponedSeconds: 9)
@@ -305,7 +305,7 @@ struct SessionMergeTests {
 
     // MARK: Original sessions
 
-    @Test("a peer learns that a provisional session's original has ended, and forgets this after a while")
+    @Test("a peer that is told that the original of a provisional session has ended remembers this for a limited time")
     func originals() {
         var here = OriginalSessions()
         var peer = OriginalSessions()

@@ -64,7 +64,7 @@ struct ClientEventTests {
         #expect(feed.take() == nil)
     }
 
-    @Test("events carry the client's user, address, listener, and CONNECT without the password")
+    @Test("client events include the user name, address, listener and CONNECT packet, but not the password")
     func info() async throws {
         try await TestFiles.run { files in
             let path = try files.writePasswords("alice")
@@ -90,7 +90,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("a disconnect event identifies a client that connected before the reader started")
+    @Test("a disconnect event has the client's details even if the client connected before the event reader started")
     func earlier() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", .v311)
@@ -102,7 +102,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("events name a client by its assigned identifier")
+    @Test("events identify a client by the client ID that the broker assigned to it")
     func assigned() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
@@ -114,7 +114,7 @@ struct ClientEventTests {
 
     // MARK: Takeovers
 
-    @Test("in a takeover, the disconnect event always precedes the connect event, across shards")
+    @Test("when a session is taken over, the disconnect event precedes the connect event, even across shards")
     func takeover() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
@@ -128,7 +128,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("takeover events stay in order even if the old shard has not finished its tick")
+    @Test("in a session takeover, the disconnect event comes first even if the old connection's shard is mid-tick")
     func slowShard() throws {
         let broker = try VirtualBroker(.test(), shardCount: 2)
         let feed = broker.shared.events.open([.connected, .disconnected], FeedBuffer())
@@ -154,7 +154,10 @@ struct ClientEventTests {
 
     // MARK: Sessions
 
-    @Test("the end of a session is reported with its cause", arguments: [SessionEnding.expired, .cleanStart, .deleted])
+    @Test(
+        "the event for the end of a session says why the session ended",
+        arguments: [SessionEnding.expired, .cleanStart, .deleted]
+    )
     func sessions(ending: SessionEnding) async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker, .sessionEnded)
@@ -215,7 +218,7 @@ struct ClientEventTests {
 
     // MARK: Refused clients
 
-    @Test("a refused client is reported with the reason")
+    @Test("a refused connection produces an event with the reason for the refusal")
     func refused() async throws {
         try await TestFiles.run { files in
             let path = try files.writePasswords("alice")

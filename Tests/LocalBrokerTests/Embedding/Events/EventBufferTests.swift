@@ -29,7 +29,7 @@ struct EventBufferTests {
     }
 
     @Test(
-        "by default, a full event buffer drops the oldest events and reports their count in their place",
+        "by default, a full event buffer drops the oldest events and gives the reader the number dropped instead",
         arguments: [FeedBuffer.WhenFull.dropOldest, .slowPublishers]
     )
     func oldest(whenFull: FeedBuffer.WhenFull) {
@@ -40,7 +40,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["6"])
     }
 
-    @Test("with dropNewest, a full event buffer drops new events and reports their count in their place")
+    @Test("with dropNewest, a full event buffer drops new events and gives the reader the number dropped instead")
     func newest() {
         var buffer = EventBuffer(FeedBuffer(count: 2, whenFull: .dropNewest))
         Self.add(1...5, to: &buffer)

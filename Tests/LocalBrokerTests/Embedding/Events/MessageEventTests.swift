@@ -23,7 +23,7 @@ struct MessageEventTests {
 
     // MARK: Messages
 
-    @Test("only a client's own publish produces an event, which carries the complete message")
+    @Test("a publish event carries the complete message, and is produced only for a message from a local client")
     func published() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events([.published, .unrouted]))
@@ -57,7 +57,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("an acknowledgement event is reported once per message, on a successful PUBACK or PUBREC")
+    @Test("a subscriber's successful PUBACK or PUBREC produces exactly one acknowledgement event per message")
     func acknowledged() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events(.acknowledged))

@@ -44,7 +44,7 @@ struct PublishHookTests {
     }
 
     @Test(
-        "the publish hook can accept, drop and refuse messages at each QoS, and responses keep their order",
+        "the publish hook can accept, drop or refuse messages at each QoS, and acknowledgements stay in order",
         arguments: [0, 1],
         Self.both
     )
@@ -89,7 +89,7 @@ struct PublishHookTests {
     }
 
     @Test(
-        "the publish hook can change a whole message, and the publisher is acknowledged at its original QoS",
+        "the publish hook can change topic, payload, properties and QoS, and the publisher's QoS flow is unaffected",
         arguments: [0, 1]
     )
     func changes(form: Int) async throws {
@@ -147,7 +147,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("if the publish hook throws, an MQTT 3 client is disconnected and its retransmission is checked again")
+    @Test("if the publish hook throws, an MQTT 3 client is disconnected, and the hook runs again when it resends")
     func errorInMQTT3() async throws {
         let hasFailed = Atomic(false)
         let hook = PublishHook { _, _ in
@@ -230,7 +230,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("the publish hook sees topic names instead of aliases, and the receive maximum still applies")
+    @Test("the publish hook sees topic names instead of topic aliases, and the broker still enforces Receive Maximum")
     func aliases() async throws {
         let record = HookRecord()
         let hook = PublishHook { message, _ in
@@ -328,7 +328,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a message that the publish hook publishes itself bypasses the hook and is delivered first")
+    @Test("a message published from inside the publish hook bypasses the hook and is delivered before the original")
     func publishesItself() async throws {
         let current = Mutex<Broker?>(nil)
         let record = HookRecord()

@@ -42,7 +42,7 @@ struct SubscribeHookTests {
     }
 
     @Test(
-        "the subscribe hook decides each filter in order, and SUBACK reports each decision",
+        "the subscribe hook is called for each filter of a SUBSCRIBE in order, and SUBACK reports each decision",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func decisions(version: ProtocolVersion) async throws {
@@ -86,7 +86,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("a client unsubscribes from a rewritten filter by its original text, even after reconnecting")
+    @Test("if the subscribe hook rewrote a filter, the client unsubscribes with the original, even after reconnecting")
     func changedName() async throws {
         try await self.run { broker in
             let publisher = try await broker.connect("p")

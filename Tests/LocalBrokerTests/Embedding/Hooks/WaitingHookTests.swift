@@ -91,7 +91,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "messages sent before a client closes pass a slow publish hook and are delivered before its will",
+        "if a client disconnects while the publish hook is running, its messages are still delivered, before its will",
         arguments: [false, true]
     )
     func clientDisconnected(sendsDisconnect: Bool) async throws {
@@ -186,7 +186,7 @@ struct WaitingHookTests {
         #expect(record.all == ["1"])
     }
 
-    @Test("a takeover while the publish hook is running loses no message, not even at QoS 0")
+    @Test("a session takeover while the publish hook is running loses no message, not even at QoS 0")
     func takenOver() async throws {
         let gate = HookGate()
         let hook = PublishHook { message, _ in
@@ -289,7 +289,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("while a hook hangs, the broker reads only a bounded amount from its client")
+    @Test("while a hook hangs on a client's packet, the broker reads only a limited amount of data from that client")
     func bounded() async throws {
         let gate = HookGate()
         let hook = PublishHook { _, _ in

@@ -52,7 +52,10 @@ struct WillHookTests {
         }
     }
 
-    @Test("a client is refused if the hook refuses its will or fails", arguments: [0, 1])
+    @Test(
+        "a client's connection is refused if the publish hook refuses the client's will or throws",
+        arguments: [0, 1]
+    )
     func refused(form: Int) async throws {
         try await TestBroker.run(.hooked { $0.hooks.publish = Self.forms[form] }) { broker in
             let cases: [(String, ReasonCode)] = [

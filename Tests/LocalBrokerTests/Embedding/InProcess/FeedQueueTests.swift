@@ -52,7 +52,7 @@ struct FeedQueueTests {
         }
     }
 
-    @Test("a message larger than an in-process subscriber's buffer is still queued, but alone")
+    @Test("an in-process subscriber's queue accepts a message over its byte limit, but holds nothing else with it")
     func large() {
         for whenFull in [FeedBuffer.WhenFull.dropOldest, .dropNewest] {
             var queue = FeedQueue(FeedBuffer(bytes: 3, whenFull: whenFull))

@@ -18,7 +18,7 @@ struct LocalEncoderTests {
     )
 
     @Test(
-        "an invalid in-process message is refused with an MQTT reason code and advice",
+        "an invalid in-process message is refused with an MQTT reason code and an explanation of the problem",
         arguments: [
             (Message("", "x"), ReasonCode.topicNameInvalid, "empty"),
             (Message("a/+/b", "x"), .topicNameInvalid, "wildcard"),

@@ -72,7 +72,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("peers forward messages to an in-process subscription for as long as its sequence is held")
+    @Test("peers forward messages to an in-process subscription until the application releases its AsyncSequence")
     func peers() async throws {
         let observer = Observer()
         let inner = try await Broker.make(configuration: .test())
@@ -229,7 +229,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("a share group divides messages between the application and clients, including messages from peers")
+    @Test("an in-process subscription can join a share group with clients, and gets group messages from peers too")
     func shares() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")

@@ -133,7 +133,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("in-process publishing waits for the same peers as a client's acknowledgement would")
+    @Test("an in-process QoS 1 or 2 publish waits for a peer to confirm only if the peer has a persistent subscriber")
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -219,7 +219,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("publishing a retained message in process waits for a congested link even without subscribers")
+    @Test("an in-process publish of a retained message waits for a congested link even if the peer has no subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -258,7 +258,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("with hashing by client, one publisher name always reaches the same member of a share group")
+    @Test("with the hashClient strategy, in-process messages under one publisher name all reach one share group member")
     func shares() async throws {
         try await TestBroker.run(.test { $0.shareStrategy = .hashClient }) { broker in
             var clients: [TestClient] = []
