@@ -68,7 +68,7 @@ struct PlacementDriver {
 
 @Suite("Placement of a bridge")
 struct BridgePlacementTests {
-    @Test("if no node runs a bridge, the node that has its session starts it first, and the others wait in name order")
+    @Test("an unstarted bridge is started first by the node that stores its session, then by other nodes in name order")
     func turns() {
         let rows: [(PlacementReport, [String: PlacementReport?], Int)] = [
             (.standby, [:], 0),
@@ -113,14 +113,14 @@ struct BridgePlacementTests {
         node.expect(.start, after: restarts ? 3 : 60, ["a": nil])
     }
 
-    @Test("a node that lost the bridge to another waits before restarting it, even if a poll shows no active node")
+    @Test("a node whose bridge another node took over waits before restarting it, even if no node seems to run it")
     func displaced() {
         var node = PlacementDriver()
         node.placement.onDisplaced(now: node.now)
         node.expect(.start, after: 1, ["z": .standby])
     }
 
-    @Test("a standby probes the remote broker after the bridge has failed for 30 s, and takes over only on success")
+    @Test("after a bridge has failed for 30 s, a standby node takes it over only if it can reach the remote broker")
     func failedModem() {
         var node = PlacementDriver()
         node.expect(nil, after: 10, ["a": .failing(29)])

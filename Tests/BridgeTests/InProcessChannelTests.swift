@@ -58,7 +58,7 @@ struct InProcessChannelTests {
         #expect(first == nil && second == nil)
     }
 
-    @Test("an in-process channel delivers only flushed bytes, in a later task and in one read")
+    @Test("an in-process channel delivers flushed writes asynchronously as one read, and holds back unflushed writes")
     func delivery() throws {
         try self.withPair { a, b, loop in
             a.send("1")
@@ -88,7 +88,7 @@ struct InProcessChannelTests {
     }
 
     @Test(
-        "an in-process channel delivers bytes only after activation, and is released if it is never activated",
+        "an in-process channel delivers bytes only after activation, and does not leak if it is never activated",
         arguments: [true, false]
     )
     func activation(activates: Bool) throws {

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("What a node knows about other users of a bridge's remote session")
 struct PeerActivityTrackerTests {
-    @Test("an unreachable member that may not run a bridge is not suspected of using the bridge's remote session")
+    @Test("an unreachable member that is not allowed to run a bridge is not suspected of using its remote session")
     func excluded() {
         var node = PlacementDriver()
         node.poll(["excluded": PlacementReport()])
@@ -34,7 +34,7 @@ struct PeerActivityTrackerTests {
     }
 
     @Test(
-        "a bridge treats its remote session as contested until an unreachable member returns or is forgotten",
+        "a bridge assumes that an unreachable member may use its remote session until it returns or is forgotten",
         arguments: [false, true]
     )
     func partition(returns: Bool) {
@@ -54,7 +54,7 @@ struct PeerActivityTrackerTests {
     }
 
     @Test(
-        "members that are remembered from before a restart count as possible users of a bridge's remote session",
+        "after a node restarts, its bridge assumes that previously known members may use the remote session",
         arguments: [false, true]
     )
     func stored(hasLeft: Bool) {
@@ -64,7 +64,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity.isPeerUnreachable == !hasLeft)
     }
 
-    @Test("a node that runs a bridge treats the remote session as contested if a peer runs the same bridge")
+    @Test("a bridge records that its remote session is also in use elsewhere if a peer runs the same bridge")
     func duplicate() {
         var node = PlacementDriver(own: .active)
         node.poll(["a": .active])

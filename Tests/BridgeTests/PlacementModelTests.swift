@@ -163,7 +163,7 @@ struct PlacementModelTests {
     }
 
     @Test(
-        "a bridge starts on the node that has its session, and stays there through an outage",
+        "a bridge starts on the node that stores its session, and stays there while the remote broker is unreachable",
         arguments: UInt64(0)..<6
     )
     func staysWithItsQueue(seed: UInt64) {
@@ -179,7 +179,7 @@ struct PlacementModelTests {
     }
 
     @Test(
-        "each side of a network partition runs the bridge, and a surviving node takes it over from a dead one",
+        "a bridge runs on both sides of a network partition, on one node afterwards, and moves if that node dies",
         arguments: UInt64(0)..<6
     )
     func failover(seed: UInt64) throws {

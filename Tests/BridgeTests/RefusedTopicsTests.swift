@@ -15,7 +15,7 @@ final class RefusedTopicsTests {
         self.topics.withholds(topic: [topic], payloadBytes: bytes, now: .distantPast + .seconds(seconds))
     }
 
-    @Test("a bridge pauses a topic after two of its messages close the connection, but still sends smaller ones")
+    @Test("after two messages on a topic cause disconnects, a bridge pauses that topic except for smaller messages")
     func pauses() {
         self.identify()
         #expect(!self.withholds())
@@ -26,7 +26,7 @@ final class RefusedTopicsTests {
         #expect(self.withholds(at: 179) && !self.withholds(at: 180))
     }
 
-    @Test("a topic is not paused if the remote broker accepts a message on it between two refusals")
+    @Test("a bridge does not pause a topic if the remote broker accepts a message on it between two refusals")
     func accepted() {
         self.identify()
         #expect(!self.withholds())

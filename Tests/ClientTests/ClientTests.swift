@@ -118,7 +118,7 @@ struct ClientTests {
         }
     }
 
-    @Test("the client subscribes again and reports a gap if the server has lost the session")
+    @Test("if the server has lost the session, the client resubscribes and flags the next message as following a gap")
     func lostSession() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -142,7 +142,7 @@ struct ClientTests {
         }
     }
 
-    @Test("the client stops with the server's reason code if a retry cannot succeed")
+    @Test("if the server refuses the password, the client fails with the server's reason code instead of retrying")
     func finalResponse() async throws {
         struct Nobody: Authenticator {
             func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
@@ -204,7 +204,7 @@ struct ClientTests {
         }
     }
 
-    @Test("an offline client queues QoS 1 and refuses QoS 0, and publishes once a server appears")
+    @Test("an offline client refuses QoS 0 messages, but queues QoS 1 messages and sends them once it connects")
     func offline() async throws {
         // No other test uses this address, so the port stays free between the two servers.
         let host = "127.0.0.77"
@@ -254,7 +254,7 @@ struct ClientTests {
         }
     }
 
-    @Test("the client keeps sending pings while the reader is busy")
+    @Test("the client keeps sending pings while the application is not reading its messages")
     func slowReader() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -309,7 +309,7 @@ struct ClientTests {
         }
     }
 
-    @Test("a message that a reader has not finished is delivered again to the next client process")
+    @Test("a message that the application failed to process is delivered again after the client restarts")
     func unfinished() async throws {
         struct Failure: Error {}
         try await TestServer.run { server in

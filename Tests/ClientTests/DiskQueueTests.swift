@@ -15,7 +15,7 @@ struct DiskQueueTests {
         return configuration
     }
 
-    @Test("messages that were enqueued offline are sent in order by the next process")
+    @Test("messages that an offline client queued on disk are sent in order after the client restarts")
     func nextProcess() async throws {
         try await TemporaryDirectory.with { directory in
             try await TestServer.run { server in
@@ -45,7 +45,7 @@ struct DiskQueueTests {
         }
     }
 
-    @Test("a queue directory belongs to one client at a time, and requires a persistent session")
+    @Test("a client's disk queue requires a persistent session, and only one client at a time can use its directory")
     func oneClient() async throws {
         try await TemporaryDirectory.with { directory in
             try await TestServer.run { server in

@@ -41,7 +41,7 @@ struct InFlightMessagesTests {
         #expect(next == 4)
     }
 
-    @Test("a message that is acknowledged before its retransmission is not sent again")
+    @Test("the client does not resend a message that is acknowledged before its retransmission")
     func earlyAcknowledgement() {
         var messages = InFlightMessages()
         let packetIDs = (0..<2).map { _ in self.send(&messages) }

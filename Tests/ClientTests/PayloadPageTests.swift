@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Payloads that share a buffer")
 struct PayloadPageTests {
-    @Test("received messages that share a buffer each get their own payload, and the buffer's size is bounded")
+    @Test("payloads that the client receives into a shared buffer stay intact, and the buffer is at most 8 KiB")
     func pages() {
         var page = PayloadPage()
         var received = MessageBatches()
@@ -30,7 +30,7 @@ struct PayloadPageTests {
         #expect(count == 2)
     }
 
-    @Test("a single small payload that the client receives does not hold on to a whole buffer page")
+    @Test("a single small payload that the client receives does not keep a whole shared buffer allocated")
     func single() {
         var page = PayloadPage()
         _ = [1, 2, 3 as UInt8].withUnsafeBufferPointer { page.add(UnsafeRawBufferPointer($0), of: 0) }

@@ -15,12 +15,12 @@ struct PingTimeoutTests {
         }
     }
 
-    @Test("the ping timeout starts once the bytes that precede PINGREQ have been delivered")
+    @Test("the client's ping timeout starts once the bytes that precede PINGREQ have been delivered")
     func upload() {
         #expect(self.expiry { $0 * 1000 } == 111)
     }
 
-    @Test("the client's ping times out if the upload ahead of it stops making progress")
+    @Test("the client's ping times out if the data that was sent before PINGREQ stops making progress")
     func stalled() {
         #expect(self.expiry { min($0, 20) * 1000 } == 31)
     }

@@ -118,7 +118,7 @@ struct QueueLogTests {
         }
     }
 
-    @Test("a client that crashes at any byte of its disk queue delivers QoS 1 at least once and QoS 2 once, in order")
+    @Test("a client that crashes at any byte of a disk queue write delivers QoS 1 at least once and QoS 2 exactly once")
     func truncated() throws {
         var complete = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
         let count = try complete.run()

@@ -38,7 +38,7 @@ struct ReleasedQueueTests {
     }
 
     @Test(
-        "a client's disk queue that a released version wrote is read back completely",
+        "the client reads the whole of a disk queue that an earlier release wrote",
         arguments: try TemporaryDirectory.names(Self.folder)
     )
     func released(version: String) async throws {
@@ -48,7 +48,10 @@ struct ReleasedQueueTests {
         }
     }
 
-    @Test("a client's disk queue that this build writes is read back completely", .enabled(if: TestEnvironment.isFull))
+    @Test(
+        "the client reads back the whole of a disk queue that the current build wrote",
+        .enabled(if: TestEnvironment.isFull)
+    )
     func current() async throws {
         try await TemporaryDirectory.with { directory in
             try await Self.write(directory)

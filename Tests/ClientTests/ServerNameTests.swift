@@ -5,7 +5,7 @@ import Testing
 @Suite("Names of certificates")
 struct ServerNameTests {
     @Test(
-        "a certificate name matches one host, and a wildcard matches only the first label",
+        "a certificate name must equal the host name, except that a wildcard can stand for the whole first label",
         arguments: [
             ("gateway-1", "gateway-1", true), ("Gateway-1", "gateway-1", true),
             ("a.example.com", "a.example.com.", true),

@@ -41,7 +41,7 @@ struct ServerPlanTests {
         #expect(plan.next(using: &generator).pause == 0)
     }
 
-    @Test("a redirected client tries the referenced servers first, over the same transport")
+    @Test("a redirected client first tries the servers in the Server Reference, over the same transport")
     func reference() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(["mqtts://a"], Reconnect())

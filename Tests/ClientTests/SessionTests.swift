@@ -116,7 +116,7 @@ struct SessionTests {
     }
 
     @Test(
-        "a QoS 2 publish that expires before it is resent fails, and PUBREL is sent if the server kept the session",
+        "a QoS 2 publish fails if it expires before being resent, and the client sends PUBREL if the session resumed",
         arguments: [false, true]
     )
     func expiredRetransmission(hasSession: Bool) throws {
@@ -158,7 +158,7 @@ struct SessionTests {
         #expect(error.code == .expired)
     }
 
-    @Test("topics that differ only in Unicode normalization get separate aliases")
+    @Test("the client assigns separate topic aliases to topics that differ only in Unicode normalization")
     func aliases() {
         var aliases = TopicAliases(maximum: 2)
         func alias(_ topic: String) -> (UInt16, Bool)? {

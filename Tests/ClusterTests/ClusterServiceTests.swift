@@ -234,7 +234,7 @@ struct ClusterServiceTests {
     }
 
     @Test(
-        "a stopping node ends its wait for the first sync, whether or not the wait has begun",
+        "stopping a node ends its wait for the first sync with its peers, even if that wait begins later",
         arguments: [false, true]
     )
     func firstSyncEnds(isLate: Bool) async throws {
@@ -247,7 +247,7 @@ struct ClusterServiceTests {
     }
 
     @Test(
-        "a node without peers stops waiting for the first sync after a timeout, but one with a peer waits",
+        "a node gives up early on its first sync with the cluster only if it has no peer",
         .timeLimit(.minutes(5))
     )
     func alone() async throws {

@@ -109,7 +109,7 @@ struct BridgeRunnerTests {
     }
 
     @Test(
-        "a second runner of a bridge disconnects the first, but a probe of the remote broker does not",
+        "starting a second instance of a bridge disconnects the first, but probing the remote broker does not",
         .timeLimit(.minutes(5))
     )
     func aSecondRunnerDisplacesTheFirstButAProbeDoesNot() async throws {
@@ -127,7 +127,7 @@ struct BridgeRunnerTests {
     }
 
     @Test(
-        "a bridge reports an invalid password, CA or certificate file with the key of its setting",
+        "the error for a bridge's invalid password, CA or certificate file names the setting",
         arguments: ["password-file", "tls-ca", "tls-cert"],
         ["", "two\nlines\n"]
     )

@@ -52,7 +52,7 @@ struct LocalSessionTests {
         #expect(self.table.requests == 0)
     }
 
-    @Test("a bridge that loses its remote session resends retained messages for old rules, but not twice for new ones")
+    @Test("a bridge that loses its remote session resends retained messages, except those just sent for a new rule")
     func retainedMessagesAreSentOnceForANewRuleAndALostSession() throws {
         _ = try self.table.open()
         #expect(self.table.held["a/#"]?.retainHandling == .sendIfNew)
@@ -97,7 +97,7 @@ struct LocalSessionTests {
         #expect(Array(self.table.held.keys) == ["$bridge/in/y"])
     }
 
-    @Test("a bridge with a QoS 2 rule sends nothing until it has stored that its two sessions are paired")
+    @Test("a bridge with a QoS 2 rule sends only after storing that the remote broker has no stale packet identifiers")
     func qos2WaitsUntilThePairingIsStored() throws {
         #expect(try self.table.open().maySend)
         self.table.configuration.outgoing[0].qos = .exactlyOnce

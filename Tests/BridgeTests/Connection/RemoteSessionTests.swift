@@ -17,7 +17,7 @@ struct RemoteSessionTests {
         #expect(action == expected)
     }
 
-    @Test("a bridge remembers that its remote session was lost, even after it has resumed the new session")
+    @Test("a bridge that lost its remote session still has to resubscribe if a later CONNACK says Session Present")
     mutating func aLostSessionIsRememberedAcrossConnections() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()
@@ -39,7 +39,9 @@ struct RemoteSessionTests {
         #expect(self.session.needsSubscriptions)
     }
 
-    @Test("with MQTT 3.1, a bridge keeps its QoS 2 receipts unless it has discarded the remote session itself")
+    @Test(
+        "with MQTT 3.1, a bridge forgets unfinished incoming QoS 2 exchanges only after discarding the remote session"
+    )
     mutating func mqtt31KeepsItsReceiptsUnlessTheSessionWasDiscarded() {
         self.accept(.v31, present: false, .resume)
         self.accept(.v31, clean: true, present: false, .reconnect)

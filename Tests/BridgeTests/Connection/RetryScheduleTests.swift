@@ -64,7 +64,7 @@ struct RetryScheduleTests {
         #expect(driver.end(seconds: 10).isPause(upTo: 1))
     }
 
-    @Test("in each round, a bridge falls back from MQTT 5 to MQTT 3.1.1, first with and then without the bridge flag")
+    @Test("a bridge that cannot connect tries MQTT 5, then MQTT 3.1.1 with the bridge flag, then plain MQTT 3.1.1")
     func eachRoundFallsBackFromMQTT5() throws {
         let driver = try Driver()
         for seconds: Int64 in [1, 2] {
@@ -84,7 +84,7 @@ struct RetryScheduleTests {
         #expect(try Driver().fail(.timedOut).isPause(upTo: 1))
     }
 
-    @Test("a bridge falls back from an MQTT version that has worked only after many failed rounds")
+    @Test("once an MQTT version has worked, a bridge falls back to an older one only after many failed attempts")
     func aVersionThatHasWorkedIsGivenUpOnlyAfterManyRounds() throws {
         let driver = try Driver()
         driver.end()
@@ -105,7 +105,7 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
-    @Test("if the remote broker refuses a bridge's will on the health topic, the bridge connects once without it")
+    @Test("if the remote broker refuses a CONNECT with a will on the health topic, the bridge omits the will once")
     func aRefusedHealthWillIsOmittedForOneConnection() throws {
         let driver = try Driver { $0.healthTopic = "health" }
         #expect(driver.attempt.hasHealthWill)
@@ -114,7 +114,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.hasHealthWill)
     }
 
-    @Test("a bridge follows at most five redirections, and still expects the original name in the certificate")
+    @Test("a bridge follows at most five redirections, and checks certificates against the original host name")
     func redirectionsAreLimitedAndKeepTheCertificateName() throws {
         let driver = try Driver(["mqtts://a"])
         for index in 1...5 {
@@ -141,7 +141,7 @@ struct RetryScheduleTests {
         #expect(driver.schedule.networkFailingSince == nil)
     }
 
-    @Test("a bridge waits long after a session takeover, unless it is the first and the node has reachable peers")
+    @Test("a bridge reconnects quickly after a session takeover only once, and only if its node has reachable peers")
     func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
         #expect(try Driver().end(self.takeover).isLong)
         #expect(try Driver().end(self.takeover, peers: self.partition).isLong)
@@ -158,14 +158,14 @@ struct RetryScheduleTests {
         for count in 1...3 { #expect(driver.end(peers: self.partition).isLong == (count == 3)) }
     }
 
-    @Test("in a network partition, a bridge retries quickly only nine times to find a message that causes disconnects")
+    @Test("in a network partition, a bridge that suspects a message of causing disconnects retries quickly nine times")
     func theSearchForAMessageIsFastButLimited() throws {
         let driver = try Driver()
         for _ in 1...9 { #expect(driver.end(suspect: true, peers: self.partition).isPause(upTo: 1)) }
         #expect(driver.end(suspect: true, peers: self.partition).isLong)
     }
 
-    @Test("a bridge skips an address whose connections keep ending without progress")
+    @Test("a bridge moves on to its next address after three connections in a row end without progress")
     func anAddressThatNeverServesIsSkipped() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for seconds: Int64 in [1, 2, 4] {

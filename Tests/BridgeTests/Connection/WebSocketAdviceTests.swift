@@ -5,7 +5,7 @@ import Testing
 
 struct WebSocketAdviceTests {
     @Test(
-        "a failed WebSocket upgrade adds advice only if the error contains none",
+        "a bridge adds advice to the error for a failed WebSocket upgrade only if the error contains none",
         arguments: [
             ("connection reset by peer", "; check the scheme, port and path in 'to'"),
             ("the server sent no valid response to the WebSocket upgrade; check the port", ""),

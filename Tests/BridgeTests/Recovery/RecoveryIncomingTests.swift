@@ -67,7 +67,7 @@ struct RecoveryIncomingTests {
     }
 
     @Test(
-        "with one copy of the bridge's session, incoming messages arrive exactly once, even with equal payloads",
+        "if only one node has a bridge's session, incoming messages arrive exactly once, even with equal payloads",
         arguments: [false, true]
     )
     func oneReplica(areEqual: Bool) {
@@ -79,7 +79,7 @@ struct RecoveryIncomingTests {
         }
     }
 
-    @Test("with two copies of the bridge's session, incoming messages are lost only if recovery is off")
+    @Test("if two nodes have a bridge's session, releasing stale packet identifiers prevents loss of incoming messages")
     func twoReplicas() {
         let all = Set(0..<Self.count)
         for seed in self.seeds { #expect(Set(self.delivered(seed: seed, replicas: 2)) == all, "seed \(seed)") }

@@ -80,7 +80,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "no outgoing message is lost if a member that was believed dead runs the bridge alongside its successor",
+        "no outgoing message is lost if a node that was believed dead and its successor both run the bridge",
         arguments: Model.Remote.allCases
     )
     func unknownRival(remote: Model.Remote) {
@@ -99,7 +99,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "no message is lost if the remote broker refuses the release of stale packet identifiers",
+        "a bridge loses no message if the remote broker refuses its PUBREL packets for stale packet identifiers",
         arguments: Model.Remote.allCases
     )
     func refusedSweeps(remote: Model.Remote) {
@@ -141,7 +141,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "a network partition loses outgoing messages only if session recovery is off",
+        "a bridge loses outgoing messages in a network partition only if it does not release stale packet identifiers",
         arguments: Model.Remote.allCases
     )
     func partition(remote: Model.Remote) {

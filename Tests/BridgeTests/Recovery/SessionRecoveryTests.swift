@@ -45,7 +45,9 @@ struct SessionRecoveryTests {
         return released
     }
 
-    @Test("a standalone bridge releases stale packet identifiers only if its local session is new or dropped messages")
+    @Test(
+        "on a single node, a bridge sends PUBREL for stale identifiers only if its session is new or dropped messages"
+    )
     func singleNode() {
         var bridge = Bridge()
         #expect(bridge.connect() == [])
@@ -60,7 +62,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect() == [])
     }
 
-    @Test("after a failover, a bridge first releases the packet identifiers that it is not using, then all of them")
+    @Test("after a failover, a bridge sends PUBREL first for unused packet identifiers, and later for all identifiers")
     func takeover() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true, isTakeover: true, isPeerUnreachable: true)
@@ -72,7 +74,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "after a partition, a bridge releases stale packet identifiers unless it stayed connected long afterwards",
+        "a bridge sends PUBREL for all packet identifiers after a partition, unless its connection long outlasted it",
         arguments: [false, true]
     )
     func proof(outlasts: Bool) {
@@ -84,7 +86,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "a bridge whose remote session is taken over releases all packet identifiers only if its node has peers",
+        "after a takeover of its remote session, a bridge sends PUBREL for all packet identifiers only in a cluster",
         arguments: [false, true]
     )
     func takenOver(hasPeers: Bool) {
@@ -96,7 +98,9 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers) == [])
     }
 
-    @Test("after three unanswered attempts to release stale packet identifiers, a bridge skips the release once")
+    @Test(
+        "if PUBREL for stale packet identifiers goes unanswered on three connections, a bridge omits it on the fourth"
+    )
     func refused() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)
@@ -110,7 +114,7 @@ struct SessionRecoveryTests {
         #expect(!bridge.recovery.fallback.isWanted)
     }
 
-    @Test("a bridge releases all 65,535 packet identifiers at the remote broker in four round trips")
+    @Test("a bridge completes PUBREL and PUBCOMP for all 65,535 packet identifiers in four round trips")
     func wholeRange() {
         var sweep: ReleaseSweep? = ReleaseSweep(from: .max, keeping: [], packetIDMax: .max)
         var released: [UInt16] = []

@@ -4,7 +4,7 @@ import Protocol
 import Testing
 
 @Suite struct RuleOptionTests: SpliceSuite {
-    @Test("a bridge rule's exceptions apply in both directions, and a later rule can match an excepted topic")
+    @Test("topics that a bridge rule excludes are skipped in both directions, but a later rule can match them")
     func exceptionsApplyInBothDirectionsAndYieldToLaterRules() throws {
         let rig = try SpliceRig { settings, _ in
             settings.outgoing = [
@@ -19,7 +19,7 @@ import Testing
     }
 
     @Test(
-        "a bridge rule's exception is refused if it is invalid or outside the rule's filter",
+        "a bridge rule is refused if a filter that it excludes is invalid or outside the rule's own filter",
         arguments: ["a#", "", "debug/#"]
     )
     func anExceptionMustBeAFilterWithinTheRule(filter: String) {
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test(
-        "a response topic is renamed so that the response can return through the bridge",
+        "a bridge rewrites a request's response topic so that the response can return through the bridge",
         arguments: [
             (true, "reply/1", "site/reply/1"), (true, "site/reply/1", "site/reply/1"), (true, "$other", "$other"),
             (false, "site/reply/1", "reply/1"), (false, "other/1", "other/1"),

@@ -16,7 +16,7 @@ struct BridgePlanTests {
         #expect(throws: BridgeConfigurationError.self) { try BridgeConfiguration.validate(bridges) }
     }
 
-    @Test("an invalid bridge setting is reported with its key and position")
+    @Test("the error for an invalid bridge setting names the setting and, for a list, the index of the invalid entry")
     func invalid() {
         func expect(
             _ key: String,
@@ -99,7 +99,10 @@ struct BridgePlanTests {
         ("a.azure-devices.net.example.org", .generic), ("a.ats.iot.cn-north-1.amazonaws.com.cn", .aws),
     ]
 
-    @Test("a bridge recognizes a cloud service by its host name, unless the service is configured", arguments: hosts)
+    @Test(
+        "a bridge detects a cloud service from the host name, unless its settings specify the service",
+        arguments: hosts
+    )
     func recognition(host: String, service: BridgeConfiguration.Service) throws {
         let plan = try BridgePlan(self.bridge(to: host))
         #expect(plan.configuration.service == service)
@@ -139,7 +142,7 @@ struct BridgePlanTests {
         #expect(clean.contains("QoS 2"))
     }
 
-    @Test("a bridge's fingerprint changes with cluster-wide settings, but not with local ones such as the password")
+    @Test("the hash of a bridge's settings covers cluster-wide settings, but not per-node ones such as the password")
     func fingerprint() throws {
         func fingerprint(_ change: Change) throws -> String {
             var bridge = self.bridge(to: "mqtts://hq") { $0.userName = "u" }

@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test(
-        "a bridge gives up on a suspect message only if the connection closes promptly after its last attempt",
+        "a bridge gives up on a message suspected of causing disconnects only if the last try promptly causes one",
         arguments: [1, 30] as [Int64]
     )
     func rejectsOnlyIfTheLastCloseIsPrompt(lastDelay: Int64) throws {

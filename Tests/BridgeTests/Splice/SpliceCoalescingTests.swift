@@ -15,7 +15,7 @@ struct SpliceCoalescingTests: SpliceSuite {
         return rig
     }
 
-    @Test("a bridge delays a steady stream by at most five milliseconds to coalesce its writes")
+    @Test("a bridge delays a steady stream of messages by at most five milliseconds to coalesce its writes")
     func aSteadyStreamWaitsFiveMillisecondsAtMost() throws {
         let rig = try self.rig()
         rig.advance(.milliseconds(4))

@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test(
-        "a bridge's SUBSCRIBE uses a packet identifier half the range away from those of its messages in flight",
+        "a bridge's SUBSCRIBE uses a packet identifier about 32,768 away from those of its messages in flight",
         arguments: [(100, 32_868), (32_768, 1), (40_000, 7232)] as [(UInt16, UInt16)]
     )
     func subscribesHalfTheRangeAway(inFlight: UInt16, id: UInt16) throws {
@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test(
-        "a bridge reports a filter as removed only if the remote broker confirms the removal",
+        "a bridge treats a filter as unsubscribed only if the remote broker's UNSUBACK confirms it",
         arguments: [ProtocolVersion.v5, .v311]
     )
     func reportsOnlyConfirmedRemovals(version: ProtocolVersion) throws {
@@ -60,7 +60,7 @@ import Testing
         #expect(rig.notices == [.subscribed, .unsubscribed(version == .v5 ? ["b"] : ["a", "b"])])
     }
 
-    @Test("a bridge sends another SUBSCRIBE for the filters that exceed the service's limit per packet")
+    @Test("a bridge splits its filters over several SUBSCRIBE packets to respect a cloud service's limit per packet")
     func splitsFiltersAtTheServiceLimit() throws {
         let rig = try SpliceRig(starts: false) {
             $0.service = .aws
@@ -135,7 +135,7 @@ import Testing
         #expect(rig.ending == .keepAliveTimeout)
     }
 
-    @Test("a bridge's state message counts against its in-flight window, and a refusal of it does not stop the bridge")
+    @Test("a bridge's message on the state topic counts as in flight, and the bridge continues if it is refused")
     func theStateTopicUsesTheWindowAndMayBeRefused() throws {
         let rig = try SpliceRig(starts: false) {
             $0.stateTopic = "state"
@@ -176,7 +176,7 @@ import Testing
     }
 
     @Test(
-        "a bridge moving to another node publishes a health warning instead of its will, even with a full window",
+        "a bridge that moves to another node sends a health warning and DISCONNECT, even with a full in-flight window",
         arguments: [false, true]
     )
     func aHandoffReplacesTheHealthWillWithAWarning(isWindowFull: Bool) throws {
@@ -193,7 +193,7 @@ import Testing
         #expect(rig.toRemote() == [self.state(warning, isWindowFull ? 0 : 32_768), .disconnect(Disconnect())])
     }
 
-    @Test("a bridge moving to another node keeps its will if its health warning exceeds the remote size limit")
+    @Test("a bridge that moves to another node omits DISCONNECT if its health warning is too large to replace the will")
     func aHandoffKeepsTheHealthWillIfTheWarningIsTooLarge() throws {
         let rig = try SpliceRig {
             $0.healthTopic = "state"
@@ -221,7 +221,7 @@ import Testing
         #expect(rig.ending == .stopped)
     }
 
-    @Test("a bridge's splice reports a local SUBACK, and a DISCONNECT from either broker, to its caller")
+    @Test("a bridge's forwarding core passes a local SUBACK, and a DISCONNECT from either broker, to its caller")
     func passesLocalResponsesAndDisconnectionsToTheShell() throws {
         let rig = try SpliceRig()
         let response = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
@@ -236,7 +236,7 @@ import Testing
     }
 
     @Test(
-        "a bridge sends no message until its PUBREL sweep has finished, and a stalled sweep times out",
+        "a bridge publishes only once its PUBRELs for stale identifiers are answered, and times out if they are not",
         arguments: [true, false]
     )
     func sendsNoMessageUntilTheSweepHasFinished(finishes: Bool) throws {

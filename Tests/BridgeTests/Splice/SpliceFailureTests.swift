@@ -4,7 +4,7 @@ import Protocol
 import Testing
 
 @Suite struct SpliceFailureTests: SpliceSuite {
-    @Test("a bridge reports at most one rejected message a minute, but makes each of them a dead letter")
+    @Test("a bridge reports at most one rejected message a minute, but moves all of them to the dead-letter queue")
     func reportsOneRejectionAMinute() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...3 {
@@ -16,7 +16,7 @@ import Testing
         #expect(rig.deadLetters == [1, 2, 3])
     }
 
-    @Test("a bridge rejects and acknowledges a message that is too large or has no valid remote topic")
+    @Test("a bridge drops an outgoing message that is too large or has no valid remote topic, and acknowledges it")
     func rejectsMessagesThatCannotBeSent() throws {
         let rig = try SpliceRig {
             $0.service = .aws
@@ -37,7 +37,7 @@ import Testing
         #expect(rig.rejected == 4)
     }
 
-    @Test("a bridge forwards the PUBREL of a rejected QoS 2 message although it did not send the message")
+    @Test("a bridge forwards the PUBREL of a QoS 2 message that was too large to send to the remote broker")
     func releasesTheIdentifierOfAnUnsentMessage() throws {
         let rig = try SpliceRig { settings, _ in settings.maximumPacketSize = 2000 }
         rig.fromLocal(self.message("out/a", 1, .exactlyOnce, size: 2000))
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test(
-        "a DISCONNECT for too high a rate halves the bridge's configured or measured message rate",
+        "a bridge halves its message rate after a DISCONNECT with the reason Message rate too high",
         arguments: [40, nil] as [Int?]
     )
     func halvesTheConfiguredOrMeasuredRate(rate: Int?) throws {
@@ -84,7 +84,7 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test("a bridge blames a disconnection on a message only if the remote broker answered a ping before it")
+    @Test("after repeated disconnects, a bridge resends the suspected message only once its ping has been answered")
     func blamesNoMessageWithoutAPingResponse() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
@@ -98,7 +98,7 @@ import Testing
     }
 
     @Test(
-        "a bridge blames no message for a timeout, network failure, takeover, shutdown, or close after progress",
+        "a bridge blames no message for a timeout, network failure, takeover or shutdown, or if it had made progress",
         arguments: ["timeout", "network", "takeover", "shutdown", "progress"]
     )
     func otherEndingsNeverBlameAMessage(cause: String) throws {

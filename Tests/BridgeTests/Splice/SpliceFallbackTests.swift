@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test(
-        "a bridge withholds only the packet that makes the remote broker close the connection, and retries it later",
+        "a bridge postpones a PUBLISH or SUBSCRIBE that makes the remote broker disconnect, and sends the others",
         arguments: ["state", "denied/#", "site/retained"],
         [QoS.atMostOnce, .atLeastOnce]
     )

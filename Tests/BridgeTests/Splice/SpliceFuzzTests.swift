@@ -7,7 +7,7 @@ import Testing
 @Suite struct SpliceFuzzTests: SpliceSuite {
     /// The rig also checks that all output is valid MQTT and that deadlines advance.
     @Test(
-        "corrupt bytes from the remote broker have the same effect however they are split into reads",
+        "corrupt bytes from the remote broker have the same effect on a bridge however they are split into reads",
         arguments: ProtocolVersion.allCases
     )
     func corruptRemoteBytesHaveTheSameEffectHoweverTheyAreSplit(version: ProtocolVersion) throws {

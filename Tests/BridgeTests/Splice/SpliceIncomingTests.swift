@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test(
-        "a bridge acknowledges unmatched and refused incoming messages in their order of arrival",
+        "a bridge acknowledges incoming messages in order, even if no rule matches or the local broker refuses them",
         arguments: [(QoS.atLeastOnce, AckKind.pubAck), (.exactlyOnce, .pubRec)]
     )
     func unmatchedAndRefusedMessagesAreAcknowledgedInOrder(qos: QoS, kind: AckKind) throws {
@@ -105,7 +105,7 @@ import Testing
         #expect(rig.rejected == 1)
     }
 
-    @Test("a bridge acknowledges and rejects an incoming message with invalid properties")
+    @Test("a bridge acknowledges an incoming message with invalid properties, but does not forward it")
     func rejectsAMessageWithInvalidProperties() throws {
         let rig = try SpliceRig { settings, _ in settings.incoming = ["a"] }
         // The response topic is "#".

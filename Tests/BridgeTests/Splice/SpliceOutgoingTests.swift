@@ -34,7 +34,7 @@ import Testing
         #expect(rig.splice.deadline == nil)
     }
 
-    @Test("a bridge reuses a released packet identifier only after its PUBCOMP")
+    @Test("after sending PUBREL, a bridge reuses the packet identifier only once PUBCOMP has arrived")
     func aReleasedIdentifierIsReusedOnlyAfterItsCompletion() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.ack(.pubRel, 5), self.message("out/a", 5, .exactlyOnce))
@@ -55,7 +55,9 @@ import Testing
         #expect(rig.ending == nil)
     }
 
-    @Test("if a PUBREC arrives before a bridge has resent its message, the bridge resends it before sending PUBREL")
+    @Test(
+        "if PUBREC arrives for a message that a bridge has yet to resend, the bridge resends it before sending PUBREL"
+    )
     func anEarlyReceiptDoesNotReleaseAMessageThatIsThenResent() throws {
         let rig = try SpliceRig()
         rig.fromRemote(self.ack(.pubRec, 1), self.ack(.pubRec, 9))
@@ -70,7 +72,7 @@ import Testing
     }
 
     @Test(
-        "a bridge sends a QoS 2 message at the remote broker's maximum QoS, and completes the local exchange",
+        "a bridge downgrades QoS 2 to the remote broker's Maximum QoS, but completes the local QoS 2 exchange",
         arguments: [QoS.atMostOnce, .atLeastOnce]
     )
     func lowersQoSAndCompletesTheLocalHandshake(qos: QoS) throws {
@@ -165,7 +167,7 @@ import Testing
         #expect(rig.sent == 3 * limit)
     }
 
-    @Test("a bridge stops reading from one broker while its socket to the other is full, but never from both")
+    @Test("a bridge stops reading from one broker while its socket to the other is full, but always reads from one")
     func aFullSocketPausesTheOtherSideButNeverBoth() throws {
         let rig = try SpliceRig()
         rig.setWritable(remote: false)
@@ -181,7 +183,7 @@ import Testing
         #expect(rig.ending == nil)
     }
 
-    @Test("a bridge limits the bytes of messages that wait to be sent, and they do not block acknowledgements")
+    @Test("a bridge with too many unsent bytes stops reading messages, but still forwards acknowledgements")
     func heldMessagesAreBoundedAndDoNotBlockAcknowledgements() throws {
         let rig = try SpliceRig {
             $0.messageRate = 1

@@ -55,7 +55,7 @@ import Testing
         #expect(model.queue.isEmpty && model.connections == 1)
     }
 
-    @Test("a bridge keeps a single refused message queued until a later one is accepted, which is not delayed")
+    @Test("a bridge sends the next message after a refused one at once, and gives up on the refused one only then")
     func aLoneRefusedMessageWaitsForAnotherWithoutDelayingIt() throws {
         let model = try QueueModel()
         model.remote = { $0 == 1 ? .refuse(.notAuthorized) : .accept }
@@ -119,7 +119,7 @@ import Testing
     }
 
     @Test(
-        "a message that the remote broker ignores becomes a dead letter only if other messages are acknowledged",
+        "a bridge gives up on a message that the remote broker ignores only if other messages are acknowledged",
         arguments: [true, false]
     )
     func anIgnoredMessageIsBlamedOnlyIfOthersAreAcknowledged(acceptsOthers: Bool) throws {

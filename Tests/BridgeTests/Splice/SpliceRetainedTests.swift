@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test(
-        "a bridge that resumes its session requests retained messages only after its backlog has arrived",
+        "a bridge that resumes its remote session requests retained messages only after the queued messages arrive",
         arguments: [ProtocolVersion.v5, .v311]
     )
     func aResumedSessionSubscribesAfterItsBacklog(version: ProtocolVersion) throws {
@@ -48,7 +48,7 @@ import Testing
         #expect(self.subscription(rig) != nil)
     }
 
-    @Test("a bridge expects a stored retained message once for each granted filter that matches its topic")
+    @Test("after subscribing, a bridge expects one copy of a retained message for each granted filter that matches it")
     func eachGrantedFilterBringsOneCopy() throws {
         let rig = try SpliceRig(starts: false, fetchesRetained: true) {
             $0.incoming = ["a/#", "a/b", "refused/#"]

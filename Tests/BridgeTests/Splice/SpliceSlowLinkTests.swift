@@ -58,7 +58,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("a bridge's timeout for a large message doubles on each attempt if the socket shows no progress")
+    @Test("a bridge doubles its timeout for a large message on each attempt if it cannot observe the upload's progress")
     func theTimeoutDoublesIfProgressIsHidden() throws {
         let rig = try SpliceRig()
         for seconds: Int64 in [60, 120, 240] {
@@ -71,7 +71,7 @@ import Testing
         }
     }
 
-    @Test("on a bridge's slow connection, a QoS 0 message overtakes all of the backlog that is not yet written")
+    @Test("on a bridge's slow connection, a QoS 0 message overtakes the queued QoS 1 messages that are not yet written")
     func aValueAtQoS0OvertakesAllButALittleOfTheBacklog() throws {
         let rig = try SpliceRig()
         rig.completesWrites = false

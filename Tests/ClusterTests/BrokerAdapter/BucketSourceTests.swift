@@ -7,7 +7,7 @@ import Testing
 @Suite("Reading the retained messages that a peer lacks")
 struct BucketSourceTests {
     @Test(
-        "a retained sync reads each entry of the buckets that the peer requested exactly once",
+        "syncing retained messages reads each message in the hash buckets that the peer requested exactly once",
         arguments: [0, 1, 31, 32, 33, 100, 256]
     )
     func requestedBuckets(count: Int) {

@@ -58,7 +58,7 @@ struct ClusterCheckTests {
         #expect(check.findings == [] && check.tallies.members.all == 1 && check.tallies.replicas.all == 0)
     }
 
-    @Test("a cluster check reports a table replica that keeps a wrong digest or count at the same version")
+    @Test("a cluster check reports a copy of a subscription table with the right version but a wrong digest or count")
     func tampered() {
         for change in [{ $0.digest ^= 1 }, { $0.count += 1 }] as [(inout TableState) -> Void] {
             var reports = Self.reports()
@@ -71,7 +71,7 @@ struct ClusterCheckTests {
         }
     }
 
-    @Test("a table replica that keeps lagging is reported even if it matches an earlier state of the table")
+    @Test("a cluster check reports a copy of a subscription table that stays at an old version")
     func behind() {
         var reports = Self.reports()
         let old = Self.table(of: "a", sequence: 4)
@@ -81,7 +81,7 @@ struct ClusterCheckTests {
         #expect(check.findings == [.table(of: "a", at: "b", replica: old, own: Self.table(of: "a"))])
     }
 
-    @Test("a cluster check accepts a replica of a busy table that matches a state reported in a later round")
+    @Test("a cluster check accepts a copy of a changing subscription table if the owner later reports that version")
     func busyTable() {
         // In the first round, the table replicas are newer than the table that node a reports. In the second round,
         // node a also lists the state that those replicas had.
@@ -97,7 +97,7 @@ struct ClusterCheckTests {
         #expect(Self.check(first, second).findings == [])
     }
 
-    @Test("a cluster check reports both a table replica from another boot epoch and a missing one")
+    @Test("a cluster check reports a copy of a subscription table that is missing or from another boot epoch")
     func otherEpochs() {
         var reports = Self.reports()
         reports["b"]?.peers[0].epoch = 0
@@ -105,7 +105,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports).findings == [.otherEpoch(of: "a", at: "b", epoch: 0), .unknown("a", at: "c")])
     }
 
-    @Test("a cluster check reports differing retained messages only if the same bucket mismatches in every round")
+    @Test("a cluster check reports differing retained messages only if the same hash bucket differs in every round")
     func retained() {
         var first = Self.reports()
         var second = Self.reports()
@@ -193,7 +193,7 @@ struct ClusterCheckTests {
         return self.check(reports)
     }
 
-    @Test("a cluster check reports the clock that is far from the median of three, even if it is the node's own")
+    @Test("a cluster check reports the node whose clock is far from the other two, even if that node runs the check")
     func clocks() {
         let day: UInt64 = 86_400
         #expect(Self.check(clocks: ["a": day, "b": day + 60, "c": day - 60]).findings == [])

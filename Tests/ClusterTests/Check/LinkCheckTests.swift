@@ -29,7 +29,7 @@ struct LinkCheckTests {
         return check
     }
 
-    @Test("three nodes report no findings, and then all identify the same corrupted table replica")
+    @Test("once a copy of a subscription table is corrupted, a cluster check on any of three nodes identifies it")
     func tampered() async throws {
         // The long interval keeps heartbeats from repairing the replica.
         let nodes = try await self.cluster(["a", "b", "c"]) { $0.heartbeatInterval = .hours(1) }
@@ -65,7 +65,7 @@ struct LinkCheckTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("a retained message that only one node has is detected by that node and by a peer")
+    @Test("a cluster check detects a retained message that only one node has, whether run on that node or on a peer")
     func retained() async throws {
         let nodes = try await self.cluster(["a", "b", "c"]) { $0.heartbeatInterval = .hours(1) }
         try await nodes[1].run { node, _ in _ = node.retained.insert(7) }

@@ -19,7 +19,7 @@ struct ClusterConditionTests {
     }
 
     @Test(
-        "a node learns from a peer how long a member has been gone, and a graceful leave keeps the cluster healthy",
+        "a node learns from a peer how long a member has been gone, and whether it left gracefully",
         arguments: [false, true]
     )
     func absences(hasLeft: Bool) {
@@ -40,7 +40,7 @@ struct ClusterConditionTests {
         #expect(!witness.retainsHistory)
     }
 
-    @Test("a node does not report a member that it only presumes unreachable, and a peer's report takes precedence")
+    @Test("a node tells peers that a member is absent only after a peer has reported it, not on its own presumption")
     func presumed() {
         var core = FailoverCore()
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)

@@ -17,7 +17,7 @@ struct DiskFaultPolicyTests {
         return actions
     }
 
-    @Test("a node with a failing disk refuses replicas after 2 s, and stops after 15 s so that its replica is promoted")
+    @Test("a node with a failing disk refuses to host replicas after 2 s, and stops after 15 s to cause a failover")
     func yieldsToReplica() {
         #expect(
             self.actions(checks: 31, hasReplica: true)
@@ -25,12 +25,12 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a node with a failing disk refuses replicas but keeps running if it has no in-sync replica")
+    @Test("a node with a failing disk refuses to host replicas, but keeps running if no peer has its data in sync")
     func stays() {
         #expect(self.actions(checks: 1_000, hasReplica: false) == [4: .refuseReplicas(reason: "error")])
     }
 
-    @Test("a node that resumes after a long pause with a failing disk refuses replicas for a while before it stops")
+    @Test("after a long pause, a node with a failing disk does not stop at once, but first refuses to host replicas")
     func suspended() {
         #expect(
             self.actions(checks: 10, start: .seconds(600), hasReplica: true)
@@ -38,7 +38,7 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a node accepts replicas again once its disk recovers, and repairs corruption even without a replica")
+    @Test("a node hosts replicas again once its disk recovers, and repairs corrupt storage even if it has no replica")
     func recovery() {
         var policy = DiskFaultPolicy()
         _ = policy.onCheck(.failing(reason: "error", duration: .seconds(5)), hasInSyncReplica: true)

@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("the newest promoted replica wins, but with several replicas, one promoted on proof of death ranks first")
+    @Test("of two promoted replicas the newer wins, but with several replica nodes, proof of death takes precedence")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {
@@ -85,7 +85,7 @@ struct EarlyAdoptionTests {
         #expect(core.isHealthy(at: self.at(.hours(24))))
     }
 
-    @Test("links that are out of sync keep a cluster unhealthy after a fault, but do not make a healthy one unhealthy")
+    @Test("out-of-sync links delay the cluster's return to health after a fault, but do not make it unhealthy again")
     func disturbance() {
         var core = FailoverCore()
         core.onDisturbance(now: self.at(.zero))
@@ -98,7 +98,7 @@ struct EarlyAdoptionTests {
     // MARK: PromotionCore
 
     @Test(
-        "an unreachable primary's sessions are adopted once, shortly after the promotion of its replica",
+        "a replica node adopts an unreachable primary's sessions once, shortly after promoting the replica",
         arguments: [false, true],
         [false, true]
     )

@@ -22,7 +22,7 @@ struct InterruptedFailoverTests {
     }
 
     @Test(
-        "a dead promoted replica's backlog is redirected only when the replica cannot be promoted again",
+        "messages queued for a dead promoted replica are redirected only when it cannot be promoted again",
         arguments: Obstacle.allCases
     )
     func retirement(obstacle: Obstacle) async throws {

@@ -9,7 +9,7 @@ struct MemberRecordsTests {
     private func process(_ epoch: UInt64) -> NodeID { NodeID(name: "b", epoch: epoch) }
 
     @Test(
-        "a completed failover does not apply to a later process with another data directory, whatever its epoch",
+        "a member that restarts with another data directory does not count as recovered by its earlier failover",
         arguments: [50, 200] as [UInt64]
     )
     func order(epoch: UInt64) {
@@ -26,7 +26,7 @@ struct MemberRecordsTests {
     }
 
     @Test(
-        "a member's previous data directory is retired once its sessions have been recovered",
+        "a member's previous data directory is barred from reuse once its sessions have been recovered",
         arguments: [nil, false, true],
         [false, true]
     )
@@ -41,7 +41,7 @@ struct MemberRecordsTests {
         #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 
-    @Test("a peer that learns of a forgotten member bars later processes from using that member's data directory")
+    @Test("a node that learns that a member was forgotten refuses that member's data directory after a restart")
     func forgetting() {
         var records = MemberRecords()
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
@@ -62,7 +62,7 @@ struct MemberRecordsTests {
         #expect(DataDirectoryID(text) == nil)
     }
 
-    @Test("a discarded backlog counts as lost unless it is in the outbox or a promoted replica has taken it over")
+    @Test("messages discarded for an absent peer count as lost unless the outbox or a promoted replica has them")
     func disposal() {
         var state = AbsentPeerState()
         #expect(state.disposal(isReplaced: false, isInOutbox: true) == .storedElsewhere)

@@ -13,7 +13,9 @@ struct MemberRegisterTests {
         return register
     }
 
-    @Test("a forgotten member that returns stays registered after a merge of older records, even with a lower epoch")
+    @Test(
+        "a forgotten member that rejoins, even with a lower boot epoch, is not forgotten again by merging old records"
+    )
     func merging() {
         var forgotten = Self.register("a")
         forgotten.onForgotten("a")
@@ -35,7 +37,7 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
-    @Test("a lost replacement is reported when it leaves, but only if the member it replaced had left gracefully")
+    @Test("a member that left gracefully is flagged when its replacement leaves too, but a failed member is not")
     func lostReplacement() {
         var register = Self.register("left", "failed", "second", "third")
         register.onLeft("left")
@@ -67,7 +69,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a new node replaces a member that fails later only if it joined at least three running members")
+    @Test("a new node counts as the replacement for a member that fails later only if it joined three or more members")
     func laterFailure() {
         func choice(
             peers: Set<String>,

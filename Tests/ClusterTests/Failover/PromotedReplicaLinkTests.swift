@@ -58,7 +58,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a primary that returns gets the promoted replica's messages once, and all later ones")
+    @Test("a returning primary gets the messages that were sent to its promoted replica once, and all later messages")
     func returns() async throws {
         let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
@@ -85,7 +85,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "a primary's routes that its promoted replica lacks are kept while the primary may be alive",
+        "if a promoted replica lacks some of its primary's routes, peers keep them unless the primary is proven dead",
         arguments: [true, false]
     )
     func primaryRoutes(isPrimaryDead: Bool) async throws {
@@ -101,7 +101,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a promoted replica that has handed over all its sessions loses its routes")
+    @Test("a peer removes its routes to a promoted replica once that replica has handed over all its sessions")
     func done() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
         let persistent = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.persistentBit)
@@ -112,7 +112,10 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("no messages are collected for a promoted replica that a newer one has replaced", arguments: [true, false])
+    @Test(
+        "after a newer promoted replica replaces an older one, the returning primary gets each message only once",
+        arguments: [true, false]
+    )
     func replaced(isOver: Bool) async throws {
         let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
@@ -142,7 +145,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "an unreachable promoted replica counts as lost once it is replaced, even if the primary restarted"
+        "an unreachable promoted replica counts as lost once a newer one replaces it, even if the primary restarted"
     )
     func replacedWhileAbsent() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
@@ -175,7 +178,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("an older replica that is promoted after all sessions have migrated is ignored")
+    @Test("a node ignores the promotion of an older replica after a newer one has handed over all its sessions")
     func outdated() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
         let notice = PromotionNotice(
@@ -225,7 +228,7 @@ struct PromotedReplicaLinkTests {
         for node in [node, host] { try await node.stop() }
     }
 
-    @Test("a restarted node opens no links until a peer's hello says whether its sessions were adopted")
+    @Test("a restarted node learns from a peer's hello that its sessions were adopted, before it opens any link")
     func startupFailoverCheck() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
         let back = try await RunningNode.start("b", epoch: 7)
@@ -246,7 +249,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a restarted node's failover check also waits for unknown members that its peers are linked to")
+    @Test("a restarted node that asks whether it was failed over also waits for members that only its peers know")
     func unknownMember() async throws {
         let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
         try await a.run { _, hub in hub.failover.replicaCount = { _ in 1 } }
@@ -275,7 +278,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "a primary unaware of its failover gets no link for 0.5 s, or for 5 s while its replica is promoted",
+        "a restarted primary refuses a peer unaware of its failover for 0.5 s, or 5 s while its replica is promoted",
         arguments: [true, false]
     )
     func refusesUninformedPrimary(isPromoted: Bool) {

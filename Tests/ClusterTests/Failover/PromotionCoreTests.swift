@@ -24,7 +24,7 @@ struct PromotionCoreTests {
         #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
 
-    @Test("a possibly outdated replica is promoted once a client connects or 2 s pass, not at once on proof of death")
+    @Test("a dead primary's replica that may be outdated is promoted only after 2 s, or when a client connects")
     func doubt() {
         for comes in [true, false] {
             var core = self.core()
@@ -47,7 +47,7 @@ struct PromotionCoreTests {
         }
     }
 
-    @Test("promotion waits until there is a complete replica")
+    @Test("a dead primary's replica is not promoted until it is complete")
     func noReplica() {
         var core = self.core()
         core.onPeerLost(self.primary, isDead: true, now: self.start)
@@ -55,7 +55,7 @@ struct PromotionCoreTests {
         #expect(core.decide(replicas: [self.primary], now: self.start) == [.promote(self.primary, isPrimaryDead: true)])
     }
 
-    @Test("an unresponsive primary's replica is promoted when its client connects, or after a wait for proof")
+    @Test("if a primary is not proven dead, its replica is promoted after a delay or when one of its clients connects")
     func unresponsivePrimary() {
         for comes in [true, false] {
             var core = self.core()
@@ -71,7 +71,7 @@ struct PromotionCoreTests {
         }
     }
 
-    @Test("if a client is already waiting, the replica is promoted as soon as its primary is declared lost")
+    @Test("if a primary's client is already waiting, the replica is promoted as soon as the primary is declared lost")
     func earlyClient() {
         var core = self.core()
         core.onClient(of: self.primary, now: self.start)
@@ -109,7 +109,7 @@ struct PromotionCoreTests {
         #expect(core.decide(replicas: [self.primary], now: self.start) == expected)
     }
 
-    @Test("a replica that is found at startup waits five minutes for its primary")
+    @Test("a replica that a node finds at startup is promoted if its primary does not appear within five minutes")
     func found() {
         var core = PromotionCore()
         #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)

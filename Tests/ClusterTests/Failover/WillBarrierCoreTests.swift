@@ -32,7 +32,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
-    @Test("a will barrier is repeated if a session received wills from the source of its migration")
+    @Test("a will barrier is repeated if a peer responds that wills were forwarded to one of its migrated sessions")
     mutating func laggingPeer() {
         self.advance()
         self.respond(1, from: "a", wasLaggingPeer: true)
@@ -67,7 +67,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance(areDelivered: areDelivered) == nil && self.core.passed == 2)
     }
 
-    @Test("a client that has received its session and migrates again does not wait for other clients' wills")
+    @Test("a will barrier does not delay the next migration of a session that has already left the promoted replica")
     func migratesAgain() {
         var core = WillBarrierCore()
         let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)

@@ -245,7 +245,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("the link decoder recognizes from the first bytes that input cannot be a hello")
+    @Test("the link decoder can tell from the first few bytes that a connection does not start with a hello frame")
     func foreignProtocols() throws {
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)
         for byte in ByteBuffer(hexadecimal: "26 01 44 4e 4c 4b 01 01").readableBytesView {
@@ -261,7 +261,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("a check report keeps its wall clock and replication state when it is encoded and decoded")
+    @Test("a cluster check report keeps its wall clock time and replication state when it is encoded and decoded")
     func longerReport() throws {
         var report = GoldenFrames.report
         report.wallMilliseconds = 1_760_000_000_000
@@ -276,7 +276,7 @@ struct LinkFrameTests {
     }
 
     @Test(
-        "a link hello keeps the failover record of the acceptor's sessions when it is encoded and decoded",
+        "a link hello keeps its failover record when it is encoded and decoded",
         arguments: ["d", nil]
     )
     func failoverRecord(via: String?) throws {

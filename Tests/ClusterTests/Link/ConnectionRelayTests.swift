@@ -8,7 +8,9 @@ import Testing
 struct ConnectionRelayTests {
     private let connection = AcceptedConnection(client: 1, epoch: 1)
 
-    @Test("a large cluster defers relaying connection announcements until a message, a member change or a timeout")
+    @Test(
+        "a large cluster relays news of client connections only before a message, on a member change or after a delay"
+    )
     func occasions() {
         var cursor = ConnectionCursor(serial: 0)
         let steps: [(ConnectionCursor.Occasion, peers: Int, end: UInt64)] = [
@@ -22,7 +24,7 @@ struct ConnectionRelayTests {
         }
     }
 
-    @Test("the connection log drops old entries, unless their clients are connected to this node")
+    @Test("the log of client connections drops old entries, except for clients that are connected to this node")
     func forgetting() {
         var log = ConnectionLog()
         log.note(AcceptedConnection(client: 1, epoch: 50), isLocal: true, nowSeconds: 10)
@@ -35,7 +37,10 @@ struct ConnectionRelayTests {
         #expect(log[2] == nil)
     }
 
-    @Test("relaying skips only the connection announcements that the peer has confirmed", arguments: [1, 2, 7])
+    @Test(
+        "a node relays only those announcements of client connections that the peer has not confirmed",
+        arguments: [1, 2, 7]
+    )
     func interleavedSources(runLength: UInt64) {
         var log = ConnectionLog()
         // Node 0 stands for this node. The peer has confirmed the announcements of node 1, but not those of node 2.
@@ -52,7 +57,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "a connection announcement is not relayed to its source, or to a peer that confirmed receiving it directly",
+        "a client connection is not announced back to its node, or to a peer that confirmed hearing from that node",
         arguments: [true, false]
     )
     func receipts(isDirect: Bool) {
@@ -77,7 +82,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "a peer's connection is announced directly if it replaces a recent local connection of the same client",
+        "if a client reconnects to a peer soon after connecting to this node, this node announces the new connection",
         arguments: [1, 60]
     )
     func replacement(seconds: Int) {
@@ -88,7 +93,7 @@ struct ConnectionRelayTests {
         #expect(log.page(after: 0, countMax: 9).connections == (seconds == 1 ? [later] : []))
     }
 
-    @Test("a page of direct connection announcements omits relayed ones, and has the serial of its last entry")
+    @Test("a page of a node's own client connections omits those of other nodes, and ends at its last entry's serial")
     func end() {
         var log = ConnectionLog()
         log.note(self.connection, isLocal: true, nowSeconds: 0)
@@ -98,7 +103,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "a page of connection announcements keeps its direct flag and its confirmations when encoded",
+        "a page of client connection announcements keeps its isDirect flag and receipts when encoded and decoded",
         arguments: [true, false],
         [0, 2]
     )

@@ -45,7 +45,7 @@ struct LinkFailuresTests {
         }
     }
 
-    @Test("foreign protocols, unsupported versions and unknown initiators are counted separately")
+    @Test("the link port counts foreign protocols, unsupported versions and unknown initiators as separate failures")
     func openers() async throws {
         let node = try await RunningNode.start("a")
         try await self.send(ByteBuffer(string: "GET / HTTP/1.1\r\n\r\n"), to: node)
@@ -84,7 +84,7 @@ struct LinkFailuresTests {
         try await b.stop()
     }
 
-    @Test("the totals of all links never decrease when members leave and return")
+    @Test("a node's total link counters never decrease when members leave and return")
     func totals() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")

@@ -98,7 +98,7 @@ struct LinkQueueTests {
     }
 
     @Test(
-        "each QoS 1 and 2 record arrives once and in order, whenever the connection breaks",
+        "a link delivers each QoS 1 and 2 message once and in order, no matter when its connection breaks",
         arguments: TestEnvironment.scaled(1...4, full: 1...40)
     )
     func resets(seed: Int) throws {
@@ -119,7 +119,9 @@ struct LinkQueueTests {
         #expect(run.sender.finished == UInt64(run.sequencedProduced.count))
     }
 
-    @Test("a congested link queue drops its oldest QoS 0 messages, keeps QoS 1, and recovers once they are confirmed")
+    @Test(
+        "a congested link queue drops its oldest QoS 0 messages, keeps QoS 1, and recovers when the peer acknowledges"
+    )
     func bounds() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 1_000_000, messagesMax: 100, batchBytes: 26))
         _ = try sender.onConnected(peerSequence: 0)
@@ -152,7 +154,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 0 && sender.bytes == 0 && sender.counters.lost == 15)
     }
 
-    @Test("a link drops and counts a record above the peer's size limit, and keeps the records around it")
+    @Test("a link drops and counts a message above the peer's size limit, and keeps the other messages of the batch")
     func oversized() throws {
         var sender = LinkSender(stream: 1, limits: .init(recordBytesMax: 100))
         var records = TestRecord.batch([(1, 1)]).records
@@ -163,7 +165,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 2)
     }
 
-    @Test("a link's sender treats an acknowledgement or hello response beyond its last sent record as an error")
+    @Test("a link's sender reports an error if the peer claims to have received a message that was not sent yet")
     func impossibleAcknowledgements() throws {
         var sender = LinkSender(stream: 1)
         try sender.enqueue(TestRecord.batch([(1, 1), (2, 1)]).records)
@@ -177,7 +179,7 @@ struct LinkQueueTests {
         #expect(throws: LinkError.self) { try sender.onConnected(peerSequence: 3) }
     }
 
-    @Test("a restarted link stream keeps the queued records and numbers them from one")
+    @Test("a restarted link stream keeps its queued messages and renumbers them from 1")
     func restart() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()
@@ -263,7 +265,7 @@ struct LinkQueueTests {
         #expect(receiver.highest == 5)
     }
 
-    @Test("a link flushes a single message at once, and a burst after sixteen messages or a millisecond")
+    @Test("a link flushes a single message at once, but in a burst waits for sixteen messages or one millisecond")
     func flushing() {
         var policy = FlushPolicy()
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000)

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Recovery of links")
 struct LinkRecoveryTests {
-    @Test("after the receiver refuses a link stream's position, it accepts only a new stream")
+    @Test("after rejecting a stream's starting sequence number, a link's receiver accepts only a new stream")
     func refusedPosition() throws {
         var receiver = LinkReceiver()
         _ = receiver.onHello(stream: 1)

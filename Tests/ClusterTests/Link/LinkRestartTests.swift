@@ -6,7 +6,7 @@ import Testing
 @Suite("A link to a restarted receiver")
 struct LinkRestartTests {
     @Test(
-        "a link resumes even if the receiver's stored position is missing or behind its acknowledgements",
+        "a link resumes even if the restarted receiver's stored sequence number is missing or out of date",
         arguments: [nil, 1, 3] as [UInt64?]
     )
     func positionBehind(stored: UInt64?) throws {

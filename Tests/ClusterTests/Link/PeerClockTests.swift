@@ -23,7 +23,7 @@ struct PeerClockTests {
         return clock
     }
 
-    @Test("a peer's clock offset is the smallest one observed, because its readings are delayed in transit")
+    @Test("a peer's clock offset is estimated from the time report that was delayed least in transit")
     func least() {
         let ahead = LinkClocks(monotonic: Self.now.monotonic + Self.day, wall: Self.now.wall)
         #expect(Self.reported(ahead, lateBy: [4_000, 300, 2, 900]).shift == 2 - Int64(Self.day) - PeerClock.delayMax)
@@ -52,7 +52,7 @@ struct PeerClockTests {
         #expect(abs(clock.shift - 2_000 + PeerClock.delayMax) < 30)
     }
 
-    @Test("a wall clock that is off by more than a minute is flagged, with a readable difference")
+    @Test("a peer's wall clock that is off by more than a minute is flagged, with a description such as '2 h behind'")
     func wall() {
         let off = LinkClocks(monotonic: Self.now.monotonic, wall: Self.now.wall + 2 * Self.day)
         #expect(Self.reported(off, lateBy: [0]).isFarOff)

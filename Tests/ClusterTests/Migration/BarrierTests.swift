@@ -44,7 +44,7 @@ struct BarrierTests {
         return self.core.passBarriers()
     }
 
-    @Test("a will barrier waits for migrations in progress, but not for later ones")
+    @Test("a node responds to a will barrier once its current migrations finish, without waiting for later migrations")
     mutating func migration() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
@@ -55,7 +55,7 @@ struct BarrierTests {
         #expect(self.core.passBarriers().isEmpty)
     }
 
-    @Test("a will barrier waits until a migration's source has forwarded the promoted replica's backlog")
+    @Test("a node responds to a will barrier only after a migration's source forwards the promoted replica's backlog")
     mutating func residual() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
@@ -78,7 +78,7 @@ struct BarrierTests {
         #expect(self.receive(.barrier(1), from: "x") == [.send(.barrierPassed(1, wasLaggingPeer: false), to: "x")])
     }
 
-    @Test("a promoted replica that is gone gets no response to its will barrier")
+    @Test("a node does not respond to a will barrier if the promoted replica that sent it is gone")
     mutating func absentPeer() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)

@@ -21,7 +21,7 @@ struct ClaimBatchTests {
         #expect(areBatches == [true, true, false])
     }
 
-    @Test("session claims are delayed for batching only during a burst, and not by an unresponsive minority")
+    @Test("session claims are batched only during a burst, and a minority of unresponsive peers does not delay them")
     func burst() {
         var pacer = ClaimPacer<Int>()
         var held = [
@@ -120,7 +120,7 @@ struct ClaimBatchTests {
         #expect(core.claims.count == 0)
     }
 
-    @Test("a sent batch of claim responses counts as outstanding on its link only after a disconnect")
+    @Test("a link counts a sent batch of claim responses as an outstanding message only after the connection breaks")
     func outstanding() {
         var sender = LinkSender(stream: 1)
         sender.enqueue(control: MigrationMessage.flush(1).encode())

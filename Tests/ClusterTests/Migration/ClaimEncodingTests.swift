@@ -4,7 +4,10 @@ import Testing
 
 @Suite("Claim encoding")
 struct ClaimEncodingTests {
-    @Test("a session claim keeps its deletion stamp when encoded, alone or in a batch", arguments: [0, Int64.max])
+    @Test(
+        "a session claim's deletionStamp field survives encoding and decoding, alone or in a batch",
+        arguments: [0, Int64.max]
+    )
     func deletionStamp(stamp: Int64) throws {
         let plain = MigrationMessage.Claim(number: 1, epoch: 2, discards: false, clientID: "c", userName: "u")
         var stamped = plain

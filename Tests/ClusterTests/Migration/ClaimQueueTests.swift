@@ -34,7 +34,7 @@ struct ClaimQueueTests {
         return started
     }
 
-    @Test("whenever a session claim finishes, however late, the oldest queued claim starts")
+    @Test("each time a session claim finishes, even slowly, the oldest queued claim is sent")
     func order() {
         var queue = self.queue()
         let started = (1...6).map { self.finish(UInt64($0), in: &queue, after: Int64(20 * $0)) }
@@ -58,7 +58,7 @@ struct ClaimQueueTests {
         #expect(self.finish(1, in: &queue) == [4])
     }
 
-    @Test("all queued session claims start when no session has arrived for a long time")
+    @Test("all queued session claims are sent at once if no claim has returned a session for a long time")
     func stall() {
         var queue = self.queue()
         #expect(self.finish(1, in: &queue, hasSession: false, after: 5) == [3])

@@ -14,14 +14,14 @@ struct OffloadPolicyTests {
         }
     }
 
-    @Test("small link writes are never compressed on another loop, and do not mark the connection as busy")
+    @Test("small link writes are never compressed on a worker loop, and do not count towards the offloading threshold")
     func smallWrites() {
         let small = self.limits.segmentBytesMin - 1
         #expect(!self.segments(Array(repeating: (small, 0), count: 1_000) + [(small + 1, 0)]).contains(true))
         #expect(self.segments([(self.limits.busyBytes, 0), (small, 0), (small + 1, 0)]) == [true, false, true])
     }
 
-    @Test("a link connection that writes enough bytes in one period counts as busy until the next period ends")
+    @Test("a link that writes enough bytes in one period offloads compression until the end of the next period")
     func busy() {
         let half = self.limits.busyBytes / 2
         let large = self.limits.segmentBytesMin
@@ -30,7 +30,7 @@ struct OffloadPolicyTests {
     }
 
     @Test(
-        "link jobs are spread equally over the other event loops, and the link loop gets a smaller share",
+        "a link's offloaded jobs are spread equally over the other event loops, and the link loop runs fewer of them",
         arguments: [2, 4, 8]
     )
     func shares(loops: Int) {
@@ -46,7 +46,7 @@ struct OffloadPolicyTests {
         #expect(Set(counts.dropFirst()) == [3 * loops])
     }
 
-    @Test("an event loop with too many unfinished link jobs gets no more until it finishes one")
+    @Test("an event loop with too many unfinished offloaded link jobs gets no more until it finishes one")
     func stalledLoops() {
         var rotation = WorkerRotation(loops: 3)
         let first: [Int] = (0..<100).map { _ in rotation.next() }
@@ -56,7 +56,9 @@ struct OffloadPolicyTests {
         #expect(later.filter { $0 != 0 } == [2])
     }
 
-    @Test("parallel matching backs off further after each stale result, up to a limit, until a result is up to date")
+    @Test(
+        "parallel topic matching pauses longer after each outdated result, up to a limit, and resets on a current one"
+    )
     func backoff() {
         var backoff = MatchBackoff()
         func skips(isCurrent: Bool) -> Int {

@@ -67,7 +67,7 @@ struct OffloadedLinkTests {
         }
     }
 
-    @Test("a link that uses worker loops delivers messages and control messages once and in order across resets")
+    @Test("a link that uses worker loops delivers publishes and control messages once and in order across reconnects")
     func resets() async throws {
         let pair = try await Pair()
         var next: UInt64 = 1
@@ -91,7 +91,7 @@ struct OffloadedLinkTests {
     }
 
     @Test(
-        "a link still delivers all messages after a stalled worker has made it reach its limit on pending jobs",
+        "a link delivers all messages even if a worker loop stalls until the limit on pending jobs is reached",
         arguments: ["a", "b"]
     )
     func stalledWorker(name: String) async throws {
@@ -105,7 +105,10 @@ struct OffloadedLinkTests {
         try await pair.stop()
     }
 
-    @Test("QoS 0 messages that a worker is still processing arrive when the sender stops", arguments: ["a", "b"])
+    @Test(
+        "QoS 0 messages that a link's worker loop is still processing are delivered even if the sending node stops",
+        arguments: ["a", "b"]
+    )
     func stopping(name: String) async throws {
         let pair = try await Pair(stalled: name)
         try await pair.publish(1..<200, qos: 0)

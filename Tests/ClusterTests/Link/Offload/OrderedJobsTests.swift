@@ -15,7 +15,7 @@ struct OrderedJobsTests {
         #expect(LinkWorkers(loops: [EmbeddedEventLoop()], broker: nil, limits: OffloadLimits()) == nil)
     }
 
-    @Test("offloaded link jobs return results in submission order, and only the oldest wakes the connection")
+    @Test("the results of offloaded link jobs become available in submission order, once the oldest job has finished")
     func order() throws {
         try ManualWorkers.with { manual in
             var wakeUps = 0
@@ -33,7 +33,7 @@ struct OrderedJobsTests {
     }
 
     @Test(
-        "finished link jobs, even empty ones, count against the limit on pending jobs until their results are taken",
+        "a finished link job counts against the limit on pending jobs until its result is collected",
         arguments: [(0, 64), (262_144, 4)]
     )
     func window(bytes: Int, count: Int) throws {
@@ -50,7 +50,9 @@ struct OrderedJobsTests {
         }
     }
 
-    @Test("the link loop takes over the jobs of stalled loops and ignores their late results")
+    @Test(
+        "the link loop runs the offloaded jobs of a stalled worker loop itself, and ignores the worker's late results"
+    )
     func stalledLoop() throws {
         try ManualWorkers.with { manual in
             var wakeUps = 0
@@ -80,7 +82,7 @@ struct OrderedJobsTests {
         }
     }
 
-    @Test("the jobs of a closed connection neither retain it nor keep their loops marked as busy")
+    @Test("offloaded jobs neither keep a closed link connection in memory nor leave their worker loops marked as busy")
     func closed() throws {
         try ManualWorkers.with { manual in
             for round in 1...2 {

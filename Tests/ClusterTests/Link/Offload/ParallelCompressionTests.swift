@@ -72,7 +72,7 @@ struct ParallelCompressionTests {
     }
 
     @Test(
-        "parallel compression round-trips any mix of segments and streams, however split and in any job order",
+        "link data that is compressed in parallel decompresses intact for any write sizes, read sizes and job order",
         arguments: Self.seeds
     )
     func roundTrip(seed: UInt64) throws {
@@ -85,7 +85,7 @@ struct ParallelCompressionTests {
         }
     }
 
-    @Test("parallel decompression reads the single zstd frame of a sender that has no workers")
+    @Test("parallel decompression reads the single zstd frame of a sender that does not compress in parallel")
     func singleFrame() throws {
         var generator = SplitMix64(seed: 1)
         let raw = self.piece(300_000, &generator)
@@ -139,7 +139,7 @@ struct ParallelCompressionTests {
     }
 
     @Test(
-        "parallel decompression expands highly compressed input only up to its limit on pending jobs",
+        "parallel decompression stops consuming highly compressed input when it reaches its limit on pending jobs",
         arguments: [true, false]
     )
     func bounded(isStream: Bool) throws {

@@ -38,7 +38,7 @@ struct ParallelMatcherTests {
         return decoder
     }
 
-    @Test("parallel matching does not delay a small batch, and no link frame overtakes one that is being matched")
+    @Test("parallel topic matching passes small batches on at once, and keeps link frames in order")
     func order() async throws {
         try await self.run { workers in
             var shift: Int64 = 0
@@ -61,7 +61,7 @@ struct ParallelMatcherTests {
         }
     }
 
-    @Test("parallel matching does not keep a decoder buffer that has grown for a large message")
+    @Test("parallel topic matching frees a link decoder's buffer that has grown for a large message")
     func largeBuffer() async throws {
         try await self.run { workers in
             let created = ParallelMatcher(workers: workers, expiryShift: { 0 }, onReady: {})
@@ -75,7 +75,7 @@ struct ParallelMatcherTests {
         }
     }
 
-    @Test("parallel matching applies its limit on routes to a whole group of link frames, not to each frame")
+    @Test("parallel topic matching limits the total number of matched routes per group of link frames, not per frame")
     func routeLimit() async throws {
         try await self.run(routes: UInt32(RoutedBatch.routesMax / 64)) { workers in
             let created = ParallelMatcher(workers: workers, expiryShift: { 0 }, onReady: {})

@@ -144,7 +144,7 @@ struct RelayTests {
         try await relay.stop()
     }
 
-    @Test("switching back to the direct link loses nothing, not even QoS 0 messages")
+    @Test("switching from a relayed link back to a direct link loses no messages, not even at QoS 0")
     func switchToDirectLink() async throws {
         let partition = try await self.makePartition {
             $0.compressionLevel = nil
@@ -323,7 +323,7 @@ struct RelayChoiceTests {
         #expect(request(names) == ["b", "c", "d"])
     }
 
-    @Test("a lost relay is replaced without trying the direct connection first")
+    @Test("a node whose link relay fails asks another relay without trying the direct connection first")
     func lost() {
         var choice = RelayChoice()
         #expect(choice.next(of: ["c"]) == "c")

@@ -86,7 +86,7 @@ struct LinkHandshakeTests {
     }
 
     @Test(
-        "a link comes up if the two nodes have any key in common",
+        "a link comes up if the two nodes have any cluster key in common",
         arguments: [([0], [0]), ([1, 0], [0]), ([0], [1, 0]), ([1, 0], [2, 0]), ([2, 1, 0], [0])]
     )
     func keysInCommon(own: [Int], other: [Int]) async throws {
@@ -139,7 +139,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("when only one node has a key, both log the reason for the failure", arguments: [true, false])
+    @Test("if only one of two nodes has a cluster key, both log why their link fails", arguments: [true, false])
     func oneSide(isInitiator: Bool) async throws {
         let (key, none) = (try Self.credentials([0]), LinkCredentials.none)
         try await Pair.run(isInitiator ? key : none, isInitiator ? none : key) { pair in
@@ -201,7 +201,7 @@ struct LinkHandshakeTests {
 
     // MARK: Unauthenticated peers
 
-    @Test("a peer that sends valid frames without the key gets no response and changes nothing")
+    @Test("a peer that sends valid link frames without the cluster key gets no response, and the frames are ignored")
     func validFramesWithoutKey() async throws {
         let log = LogLines()
         let credentials = try Self.credentials([0])
@@ -226,7 +226,7 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("a peer that uses TLS without the key gets no response to its hello")
+    @Test("a peer that connects over TLS without the cluster key gets no response to its link hello")
     func unauthenticatedPeerInTLS() async throws {
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a") { $0.credentials = credentials }
@@ -284,7 +284,7 @@ struct LinkHandshakeTests {
         try await member.stop()
     }
 
-    @Test("a connection that stalls at any point of the handshake is closed", arguments: [0, 1, 60])
+    @Test("a link connection that stalls at any point of the handshake is closed", arguments: [0, 1, 60])
     func idleUnauthenticatedPeer(count: Int) async throws {
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a") {
@@ -300,7 +300,10 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("links to public addresses are allowed only with credentials", arguments: [false, true])
+    @Test(
+        "links to public addresses are allowed only with credentials such as a cluster key",
+        arguments: [false, true]
+    )
     func publicAddress(hasKey: Bool) async throws {
         let credentials = hasKey ? try Self.credentials([0]) : .none
         let node = try await RunningNode.start("a") { $0.credentials = credentials }

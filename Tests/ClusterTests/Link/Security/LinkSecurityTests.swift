@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Link security")
 struct LinkSecurityTests {
-    @Test("a link's initiator tries each cluster key once, in order, while the peer does not recognize them")
+    @Test("if a peer does not recognize a cluster key, the link's initiator tries its other keys in order, once each")
     func keyChoice() {
         var choice = LinkKeyChoice()
         var tried = [choice.index]
@@ -42,7 +42,7 @@ struct LinkSecurityTests {
         HandshakeLimit.Source(try SocketAddress(ipAddress: address, port: 1))
     }
 
-    @Test("unauthenticated connections are limited per address or IPv6 network, with extra room for members")
+    @Test("unauthenticated link connections are limited per address and in total, but members may exceed the total")
     func handshakeLimit() throws {
         var limit = HandshakeLimit(most: 3, mostOfSource: 2)
         let (first, second, third) = (

@@ -15,7 +15,7 @@ struct RefusalHistoryTests {
         #expect(persistent == [10, 12])
     }
 
-    @Test("a link refusal is reported at once if the refusal history has no room for its peer")
+    @Test("a link refusal is reported at once if too many other peers' refusals are already being tracked")
     func limit() {
         var history = RefusalHistory()
         let reported = (0...RefusalHistory.seriesMax).filter { history.record("n\($0)", now: self.start) }

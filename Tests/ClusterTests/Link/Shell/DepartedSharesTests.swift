@@ -10,7 +10,7 @@ struct DepartedSharesTests {
     }
 
     @Test(
-        "a share group keeps its route after its last member leaves only if it is persistent and a table is stale",
+        "a route to a peer's emptied share group is kept only if it was persistent and a subscription table is stale",
         arguments: [false, true]
     )
     func withdrawal(isStale: Bool) {
@@ -23,7 +23,7 @@ struct DepartedSharesTests {
     }
 
     @Test(
-        "a share group's route that a snapshot omits is removed later, unless a member has returned",
+        "if a peer's table snapshot omits a share group, its route is removed later unless the group regains a member",
         arguments: [false, true]
     )
     func snapshot(returns: Bool) {

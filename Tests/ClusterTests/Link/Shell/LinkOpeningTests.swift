@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The first frames of a link")
 struct LinkOpeningTests {
-    @Test("a message that a delegate sends while the link comes up arrives on the first connection")
+    @Test("a message that is sent from the link-up callback arrives on the link's first connection")
     func sendingFromCallback() async throws {
         let (sender, receiver) = (try await RunningNode.start("a"), try await RunningNode.start("b"))
         try await sender.run { _, hub in hub.lifecycle = EagerSender(hub) }

@@ -8,7 +8,7 @@ import Testing
 /// Tests the link features that session migration needs: holding a peer's messages, and reporting members that will
 /// send nothing more.
 extension LinkShellTests {
-    @Test("messages from a paused peer wait beyond the idle timeout, and then arrive once and in order")
+    @Test("a node can pause a peer's messages for longer than the idle timeout, and then gets them once and in order")
     func holds() async throws {
         let (a, b, proxy) = try await self.pair()
         try await b.run { _, hub in hub.hold("a") }
@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a responsive member that is declared dead keeps its link only if it refutes that in time")
+    @Test("a responsive member that gossip declares dead keeps its link only if it is reported alive again in time")
     func defersDeath() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)
@@ -97,7 +97,10 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a marker for a member that this node has not met yet is sent once the link is up", arguments: [false, true])
+    @Test(
+        "a migration marker for a member that has never been linked is queued and sent once the link is up",
+        arguments: [false, true]
+    )
     func neverLinked(isStored: Bool) async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")

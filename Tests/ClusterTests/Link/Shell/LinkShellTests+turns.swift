@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("received link frames are processed even if the connection closes before their turn")
+    @Test("link frames that are received but not yet processed are still processed after the connection closes")
     func remainderAtClose() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -83,7 +83,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("one turn of the link loop has the budget for one part of a large table snapshot, but not for two")
+    @Test("the link loop yields to other work after processing two parts of a large subscription table snapshot")
     func snapshotTurns() {
         let entries = (0..<100_000).map { TableChange(filter: Array("sensors/\($0)/state".utf8), interest: 1) }
         var cursor = SnapshotCursor(sequence: 1, digest: 0, entries: entries)
@@ -95,7 +95,7 @@ extension LinkShellTests {
         #expect(budget.isSpent)
     }
 
-    @Test("a batch of many short retained messages uses up the link loop's budget for one turn")
+    @Test("the link loop yields to other work after processing 3,000 retained messages, however short they are")
     func retainedBudget() {
         var budget = IntakeBudget()
         let batch = RecordBatch(count: 1_500, sequenced: 0, records: ByteBuffer())

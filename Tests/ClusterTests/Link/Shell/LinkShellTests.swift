@@ -177,7 +177,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("share group messages that a failed peer has not received are redispatched at once")
+    @Test("share group messages that a failed peer has not received are at once offered to other group members")
     func sharesOfThePeer() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
@@ -293,7 +293,9 @@ struct LinkShellTests {
         try await a.stop()
     }
 
-    @Test("a peer gets a subscription table as deltas, or as a snapshot when far behind, and keeps it over reconnects")
+    @Test(
+        "a peer receives subscription changes as deltas, or as a snapshot if it is far behind, even across reconnects"
+    )
     func tables() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in
@@ -340,7 +342,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a node is proven dead when its port refuses connections, and starts afresh after a restart")
+    @Test("a peer is proven dead when its port refuses connections, and receives messages again after it restarts")
     func death() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -370,7 +372,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that was briefly considered gone gets its routes back, and none of its messages is lost")
+    @Test("after briefly considering a peer gone, a node restores the routes to it and loses none of its messages")
     func unseenPeer() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in hub.ownTableChanged([TableChange(filter: Array("t".utf8), interest: 2)]) }
@@ -438,7 +440,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("the acceptor sends acknowledgements even if the initiator sends only unsequenced messages")
+    @Test("a link's acceptor sends acknowledgements even if the initiator sends only QoS 0 messages")
     func acknowledgesWithoutHeartbeat() async throws {
         let node = try await RunningNode.start("a")
         try await node.meet("b", at: try SocketAddress(ipAddress: "127.0.0.1", port: 1))

@@ -108,7 +108,7 @@ struct BypassTests {
         #expect(nodes.cores["a"]?.needsResponseCheck == false)
     }
 
-    @Test("a session claim does not immediately bypass the last of several slow peers")
+    @Test("if all peers are slow, a session claim does not bypass the last one as soon as the others have responded")
     func slowCluster() {
         let nodes = Nodes()
         nodes.stalled = ["ba", "ca"]
@@ -141,7 +141,7 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect(client, discards: discards)))
     }
 
-    @Test("a node that was bypassed accepts a client only after it has received the claims that it missed")
+    @Test("a node that session claims have bypassed accepts a client only after it has received those claims")
     func stalledLink() {
         let nodes = Nodes()
         nodes.stalled = ["ac", "ca"]
@@ -152,7 +152,7 @@ struct BypassTests {
         #expect(nodes.isAccepted(migrated))
     }
 
-    @Test("when a frozen peer resumes, its session claim is refused if a newer claim has bypassed it")
+    @Test("a frozen node's session claim is refused when it resumes if another node has claimed the session since")
     func crossedClaims() {
         let nodes = Nodes()
         nodes.freezeC()
@@ -163,7 +163,7 @@ struct BypassTests {
     }
 
     @Test(
-        "a session claim bypasses a frozen peer only if that peer has finished listing its sessions",
+        "a session claim bypasses a frozen peer only if that peer has sent its complete list of sessions",
         arguments: [false, true]
     )
     func sessionList(isSent: Bool) {
@@ -175,7 +175,7 @@ struct BypassTests {
         #expect(nodes.isAcceptedSoon(nodes.connect("s")) == isSent)
     }
 
-    @Test("a session claim on a node that was isolated waits for the peers that are still unlinked")
+    @Test("a node that has lost all its links and regained one does not let session claims bypass the unlinked peers")
     func rejoining() {
         let nodes = Nodes()
         nodes.freezeC()
@@ -203,7 +203,7 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("a bypass message has a fixed encoding, and one with an unknown step is rejected")
+    @Test("the message that announces the bypass of a peer has a fixed encoding, and an unknown step in it is rejected")
     func encoding() throws {
         let message = MigrationMessage.bypass(BypassMessage(.request, 7, node: "c"))
         #expect(message.encode() == ByteBuffer(bytes: [31, 7, 3, 1, 99]))
