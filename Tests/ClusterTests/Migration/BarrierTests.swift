@@ -55,7 +55,7 @@ struct BarrierTests {
         #expect(self.core.passBarriers().isEmpty)
     }
 
-    @Test("a node responds to a will barrier only after a migration's source forwards the promoted replica's backlog")
+    @Test("a node delays its will barrier response until a migration's source forwards the barrier sender's backlog")
     mutating func residual() {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)

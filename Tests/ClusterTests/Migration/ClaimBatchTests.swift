@@ -21,7 +21,7 @@ struct ClaimBatchTests {
         #expect(areBatches == [true, true, false])
     }
 
-    @Test("session claims are batched only during a burst, and a minority of unresponsive peers does not delay them")
+    @Test("session claims are held for batching while many peers have yet to respond, and for a short time afterwards")
     func burst() {
         var pacer = ClaimPacer<Int>()
         var held = [
@@ -120,7 +120,7 @@ struct ClaimBatchTests {
         #expect(core.claims.count == 0)
     }
 
-    @Test("a link counts a sent batch of claim responses as an outstanding message only after the connection breaks")
+    @Test("a sent batch of claim responses is left out of a link's outstanding message count until the link breaks")
     func outstanding() {
         var sender = LinkSender(stream: 1)
         sender.enqueue(control: MigrationMessage.flush(1).encode())

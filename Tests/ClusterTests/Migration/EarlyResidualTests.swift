@@ -99,7 +99,7 @@ struct EarlyResidualTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("a migration does not wait for a node that started after it began, if the source does not list it as lagging")
+    @Test("a migration does not wait for a marker from a node that joined after the migration began")
     func newPeer() {
         var (core, key) = self.destination(meeting: "y")
         _ = self.mark(&core, key)

@@ -188,7 +188,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migration's destination pauses a lagging peer and requests its marker again if the source lacks the marker"
+        "if a lagging peer's marker reaches only the destination of a migration, the destination requests it again"
     )
     func earlyMarker() {
         var core = self.core("b", knowing: ["a", "x"])
@@ -233,7 +233,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migrated session accepts messages from a peer that the source lists as lagging, if that peer has restarted"
+        "a migrated session accepts a lagging peer's messages at once if that peer has already restarted"
     )
     func unknownToSource() {
         var core = self.core("b", knowing: ["a", "x"])
@@ -252,7 +252,7 @@ struct LaggingPeerTests {
         #expect(core.onLinkUp("x", now: self.now).contains(.send(markerRequest, to: "x")))
     }
 
-    @Test("a migration completes without a lagging peer's marker if the source reports that the backlog has no marker")
+    @Test("a migration stops waiting for a lagging peer's marker if the source forwards the backlog without one")
     func noMarker() {
         var (core, number, _) = self.destination()
         #expect(
@@ -263,7 +263,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migrated session stops waiting for a backlog if it times out, the lagging peer restarts or the source dies"
+        "the wait for a lagging peer's backlog ends on timeout, if that peer restarts, or if the source dies"
     )
     func givesUp() throws {
         var (core, number, _) = self.destination()
@@ -297,7 +297,7 @@ struct LaggingPeerTests {
         #expect(core.laggingCount == 0)
     }
 
-    @Test("a migration's source keeps the session's routes until a lagging peer's marker, then forwards the backlog")
+    @Test("a migration's source keeps the routes until a lagging peer's marker arrives, then forwards its backlog")
     func handsOff() {
         var (core, key, actions) = self.source()
         #expect(actions.contains(.send(.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer()), to: "b")))
@@ -418,7 +418,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migration's source tells a destination that was wrongly declared dead that no backlog will follow",
+        "if a migration's destination was wrongly declared dead, the source tells it that no backlog will follow",
         arguments: [false, true]
     )
     func destinationDeclaredDead(isProven: Bool) {
@@ -503,7 +503,7 @@ struct LaggingPeerTests {
         )
     }
 
-    @Test("a lagging peer is paused only once if a migration's source is unresponsive, and not at all if it is dead")
+    @Test("a migration's destination stops pausing a lagging peer after one timeout, or if the source is gone")
     func waitsOnce() throws {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)
@@ -569,7 +569,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "a migrated session awaits the backlog of a lagging peer that its node never met, unless that peer restarted",
+        "a migrated session waits for the backlog of a lagging peer that was never linked, unless that peer restarts",
         arguments: [7, 8]
     )
     func neverLinked(epoch: UInt64) {

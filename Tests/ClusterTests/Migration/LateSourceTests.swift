@@ -38,7 +38,7 @@ struct LateSourceTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("a timed-out claim is forgotten once every peer that had not responded reports no session or is gone")
+    @Test("a node forgets a timed-out session claim once each remaining peer has reported no session or is gone")
     func nothing() throws {
         var (core, number) = self.claiming()
         _ = core.onTime(try #require(core.nextDeadline))
@@ -138,7 +138,7 @@ struct LateSourceTests {
         #expect(later.contains(.finish(number, sources: [], nil)) == existed)
     }
 
-    @Test("a claim accepts the session from a node that was declared dead, even before that node's link is up again")
+    @Test("a claimant accepts a session from a peer that was wrongly declared dead, even before their link is back up")
     func respondsLate() {
         var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onKnown("a", epoch: 7, now: self.now)
@@ -181,7 +181,7 @@ struct LateSourceTests {
         #expect(core.outgoing.count == 1)
     }
 
-    @Test("a migration's source does not cancel a claim that the destination repeated before their link came back")
+    @Test("when a claimant that was declared dead returns, the source cancels its claim unless it has sent it again")
     func repeatsRequestEarly() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)

@@ -37,7 +37,7 @@ struct MigrationCoreTests {
     }
 
     @Test(
-        "an unfinished migration is abandoned if its source is gone and is a promoted replica, or if this node stops",
+        "losing the source aborts a migration if the destination is stopping or the source is a promoted replica",
         arguments: [false, true]
     )
     func stopDuringTransfer(isStopping: Bool) {
@@ -108,7 +108,7 @@ struct MigrationCoreTests {
     }
 
     @Test(
-        "while a node claims a session, it ignores a peer's announcement of that session unless it has a higher epoch",
+        "while claiming a session, a node ignores a peer's announcement of a copy with a lower epoch",
         arguments: [7, 9] as [UInt64]
     )
     func announcedDuringClaim(epoch: UInt64) {

@@ -180,7 +180,7 @@ struct MigrationTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("a node that hands over its sessions offers a session again if a busy peer did not claim it in time")
+    @Test("during a handover, a node offers a session again if a busy peer did not claim it in time")
     func offersAgain() async throws {
         let nodes = try await self.cluster(2)
         let client = try await nodes[0].connect("s", isClean: false)

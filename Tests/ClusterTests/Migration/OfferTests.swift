@@ -101,7 +101,7 @@ struct OfferTests {
         #expect(core.offers?.open.count == 64)
     }
 
-    @Test("claims for sessions that a stopping node does not have do not slow down its session offers")
+    @Test("a stopping node does not slow its session offers when peers claim sessions that it does not have")
     func otherClients() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(100), to: ["b"], now: self.now)

@@ -74,7 +74,7 @@ struct PromotionWaitTests {
     }
 
     @Test(
-        "a bridge's session claim waits as long as a replica's promotion takes, but a client's claim times out",
+        "during a slow replica promotion, a bridge's session claim keeps waiting but a client's claim times out",
         arguments: ["$bridge/hq", "s"],
         [false, true]
     )
@@ -135,7 +135,7 @@ struct PromotionWaitTests {
         #expect(self.finishes(late.actions, late.number))
     }
 
-    @Test("the wait for a promoted replica counts from the primary's death, so later clients are served at once")
+    @Test("a client does not wait for a promoted replica once the timeout since the primary's death has passed")
     func longBreak() {
         var core = self.partitioned()
         let number = self.connect(&core)
@@ -168,7 +168,7 @@ struct PromotionWaitTests {
         )
     }
 
-    @Test("a client that connects to its primary's replica node waits for the replica there to be promoted")
+    @Test("a client that connects to the node holding its session's replica waits for that replica to be promoted")
     func local() {
         var core = MigrationCore(name: "b", epoch: 0)
         let number = self.connect(&core, replicas: [self.primary])
@@ -260,7 +260,7 @@ struct PromotionWaitTests {
         #expect(self.finishes(core.onTime(died + .seconds(5)), number))
     }
 
-    @Test("a session that migrates back to a node is no longer recorded as having migrated away from it")
+    @Test("a node forgets that a session recently migrated from a peer once that peer announces the session again")
     func migratedBack() {
         var core = self.core()
         core.recentMigrations.note(

@@ -17,7 +17,7 @@ struct ResidualDeliveryTests {
         #expect(decoded == message)
     }
 
-    @Test("a forwarded backlog moves to the outbox if its destination refuses it, is lost, or does not respond")
+    @Test("forwarding a backlog counts as failed if the destination refuses it, is lost, or does not respond in time")
     func failure() {
         var delivery = ResidualDelivery(sentAt: self.now)
         func hasFailed(at seconds: Int64, _ state: ResidualDelivery.Destination = .linked) -> Bool {

@@ -79,7 +79,7 @@ struct UnresponsiveHolderTests {
         }
     }
 
-    @Test("a client does not wait for an unresponsive node if it was never connected there or requests a clean start")
+    @Test("a client does not wait for an unresponsive node if it never used that node or requests a clean start")
     func others() {
         var core = self.node()
         let unrelated = self.connect("t", to: &core, at: self.start)
@@ -97,7 +97,7 @@ struct UnresponsiveHolderTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("the wait for an unresponsive node that is not declared dead ends at the same deadline for all clients")
+    @Test("all clients that wait for the same unresponsive node stop waiting at the same deadline")
     func neverDies() {
         var core = self.node()
         let first = self.connect(to: &core, at: self.start)
@@ -191,7 +191,7 @@ struct UnresponsiveHolderTests {
         )
     }
 
-    @Test("when a peer lists its clients, the client location table stops placing any other client at that peer")
+    @Test("when a peer lists its clients, the client location table drops that peer from the entries of other clients")
     func census() throws {
         var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Flushing wills and announcing connections")
 struct WillFlushTests {
-    @Test("a request that peers confirm receipt of a will completes when every peer has responded or is gone")
+    @Test("the wait for peers to confirm receipt of a will ends when every peer has responded or is gone")
     func completes() {
         var core = WillFlushCore()
         let first = core.begin(peers: ["b", "c"]).number
@@ -40,7 +40,7 @@ struct WillFlushTests {
         }
     }
 
-    @Test("the serial number at which connection announcements resume survives encoding in a link's hello response")
+    @Test("a link's hello response keeps its connection serial number through encoding and decoding")
     func resumes() throws {
         let response = LinkHelloResponse(decision: .accepted, version: 4, name: "a", epoch: 1, connectionSerial: 9)
         let frame = LinkFrame.helloResponse(response)

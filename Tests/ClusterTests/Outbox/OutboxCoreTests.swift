@@ -54,7 +54,7 @@ struct OutboxCoreTests {
         #expect(SegmentProgress(label: "?").member.epoch == Redirection.everySession)
     }
 
-    @Test("the outbox's member roster still waits for a member that has left only if it had persistent subscriptions")
+    @Test("after a member leaves, the outbox keeps waiting for it only if it had persistent subscriptions")
     func roster() {
         var roster = MemberRoster()
         roster.onLinked(self.member)

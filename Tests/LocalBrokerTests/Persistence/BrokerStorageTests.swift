@@ -70,7 +70,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a retained message's properties and expiry survive a restart")
+    @Test("after a restart, a retained message keeps its properties, and an expired retained message stays gone")
     func properties() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -147,7 +147,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("at startup, the broker keeps the stored message stream positions of only the 256 most recent peers")
+    @Test("at startup, the broker keeps the stored stream positions of only the 256 most recently started peers")
     func positions() async throws {
         let storage = MemoryStorage()
         let positions = (1...1500).map { PeerPosition(name: "n\($0)", epoch: UInt64($0), stream: 1, sequence: 2) }
@@ -288,7 +288,10 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("an MQTT 5 publisher gets 0x97 when storage is full", arguments: [QoS.atLeastOnce, .exactlyOnce])
+    @Test(
+        "when storage is full, an MQTT 5 publisher's retained message is refused with Quota exceeded (0x97)",
+        arguments: [QoS.atLeastOnce, .exactlyOnce]
+    )
     func refused(qos: QoS) async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -136,7 +136,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a write that cannot be appended to the change log fails, and the next write commits the earlier writes")
+    @Test("if appending to the change log fails, that write fails and the next write commits the log to the database")
     func failedAppend() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")
@@ -152,7 +152,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a write whose change log sync failed is not recovered, and the next write is synced to the database")
+    @Test("if syncing the change log fails, that write is discarded and the next write is synced to the database")
     func failedSync() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a", isDurable: true)
@@ -168,7 +168,7 @@ struct ChangeLogRecoveryTests {
         }
     }
 
-    @Test("a write is committed to the database tables if syncing the change log finds the disk full")
+    @Test("if the disk is full when the change log is synced, the write is committed to the database instead")
     func syncWithoutSpace() async throws {
         try await LoggingDirectory.with { node in
             try await node.put("a")

@@ -62,7 +62,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("a change overlay drops both a write and its later deletion only if the key cannot be in the database yet")
+    @Test("in a change overlay, a write and its deletion cancel out only if the key cannot be in the database yet")
     func cancelling() {
         var overlay = ChangeOverlay()
         overlay.bounds = ChangeOverlay.Bounds(messages: 5, deliveries: 5)

@@ -151,7 +151,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "delaying commits costs publishers that wait for each acknowledgement less than 10% of their throughput",
+        "publishers that wait for each acknowledgement keep 90% of their throughput when commits are batched",
         arguments: [(1, 200, 1), (4, 200, 1), (1, 2000, 1), (10, 2000, 1), (1, 200, 20), (1, 9000, 1), (1, 30_000, 1)]
     )
     func waiting(count: Int, pause: Int, window: Int) {
@@ -161,7 +161,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "delaying commits for steady publishers at most halves the throughput of one that awaits each acknowledgement",
+        "a publisher that waits for each acknowledgement keeps half its throughput alongside steady publishers",
         arguments: [200, 2000, 4000, 6000, 9000, 12_000, 30_000],
         [1, 20]
     )
@@ -178,7 +178,10 @@ struct CommitWindowTests {
         #expect(model.throughput() > 0.85)
     }
 
-    @Test("a slow subscriber does not limit a publisher that waits for each acknowledgement", arguments: [1, 20])
+    @Test(
+        "a publisher that waits for each acknowledgement keeps 90% of its throughput despite a slow subscriber",
+        arguments: [1, 20]
+    )
     func slowSubscriber(window: Int) {
         let publishers = [LoadModel.Publisher(.waiting(100...200, window: window))]
         #expect(LoadModel(publishers: publishers, subscriberRoundTrip: 5000).throughput() > 0.9)
@@ -196,7 +199,7 @@ struct CommitWindowTests {
         #expect(outcome.commits < 32 * rate / 15)
     }
 
-    @Test("a publisher that waits for acknowledgements is announced to peers once, and only by its own node")
+    @Test("a node tells its peers once that a local publisher awaits acknowledgements, and never relays such reports")
     func announcements() {
         let reports = WaitingPublishers()
         var announced = NIODeadline.distantPast

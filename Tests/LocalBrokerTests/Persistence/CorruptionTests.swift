@@ -55,7 +55,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("a row that is altered while the database is open is not returned, and the next start repairs it")
+    @Test("reading a row that was corrupted while the database is open fails, and the next start removes the row")
     func alteredLater() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, self.queue(of: 3))

@@ -134,7 +134,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("a backup never overwrites an earlier backup, an empty directory or a dangling link")
+    @Test("a backup fails if its destination already exists, even as an empty directory or a dangling link")
     func existing() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"

@@ -141,7 +141,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a database from a release that did not record whether it needs a log is accepted as complete")
+    @Test("a database from an older release, which has no record of needing a log, is not reported as incomplete")
     func earlierRelease() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -176,7 +176,7 @@ struct WriteObstacleTests {
         #expect(WriteObstacle(EACCES) == nil)
     }
 
-    @Test("checking whether a directory is writable reports no problem if it is, and leaves no files")
+    @Test("the write check on a writable directory reports no problem and leaves no files behind")
     func room() async throws {
         try await TemporaryDirectory.with { directory async throws in
             #expect(WriteObstacle.find(in: directory) == nil)

@@ -70,7 +70,7 @@ struct DeepQueueStorageTests {
         }
     }
 
-    @Test("a promoted replica writes to its change log, but deletes messages directly in the database")
+    @Test("in a promoted replica, writes go to the change log, but deleting a message commits them to the database")
     func promotedReplicaLogs() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.openShrinkable(directory: directory)

@@ -28,7 +28,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
     }
 
-    @Test("the time that a storage write is deferred ignores the round trips of subscribers too slow for deferral")
+    @Test("subscribers that are too slow for deferred writes do not lengthen the time for which writes are deferred")
     func allowance() {
         var policy = DeferralPolicy()
         policy.note(roundTrip: .milliseconds(5))
@@ -39,7 +39,7 @@ struct DeferralPolicyTests {
         #expect(policy.allowance == .milliseconds(4))
     }
 
-    @Test("a subscriber sampled once a minute counts as fast despite one slow round trip, but not after several")
+    @Test("a subscriber still qualifies for deferred writes after one slow round trip, but not after several")
     func estimate() {
         var estimate = RoundTripEstimate()
         #expect(estimate.value > DeferralPolicy.roundTripMax)
@@ -54,7 +54,7 @@ struct DeferralPolicyTests {
         #expect(isFast == [true, true, false, false, true])
     }
 
-    @Test("a subscriber that stops acknowledging gets a round-trip estimate too high for deferred writes")
+    @Test("a subscriber that stops acknowledging messages no longer qualifies for deferred writes")
     func silent() {
         var estimate = RoundTripEstimate()
         estimate.beginSample(of: 1, now: self.start)

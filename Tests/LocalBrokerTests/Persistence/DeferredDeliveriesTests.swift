@@ -25,7 +25,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.isEmpty)
     }
 
-    @Test("a deferred delivery that is not acknowledged in time is stored, so a late acknowledgement must delete it")
+    @Test("a deferred delivery is written to storage if its subscriber does not acknowledge it in time")
     func late() {
         var deferred = DeferredDeliveries<String>()
         for message: UInt64 in 1...2 { deferred.add(message, for: 1) }

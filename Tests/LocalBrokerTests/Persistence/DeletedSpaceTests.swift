@@ -30,7 +30,7 @@ struct DeletedSpaceTests {
     private static let recordBytes = 100_000
 
     @Test(
-        "deleted data counts as free database space once more has been deleted than the change log can hold",
+        "deleted data is counted as free database space once its size exceeds the change log's capacity",
         arguments: Deletion.allCases,
         [false, true]
     )

@@ -26,7 +26,7 @@ struct DiskSpaceTests {
         #expect(self.space(free: 0, reusable: 10, wal: 30).writable == 0)
     }
 
-    @Test("on low disk space, replicas are discarded before messages are refused, and a mostly empty database shrinks")
+    @Test("on low disk space, replicas are discarded and a mostly empty database shrinks before messages are refused")
     func replicas() {
         #expect(self.space(free: 7).isTooLowForReplicas)
         #expect(self.space(free: 7).writable > 0)
@@ -35,7 +35,7 @@ struct DiskSpaceTests {
         #expect(!self.space(free: 30, reusable: 19).shouldVacuum)
     }
 
-    @Test("submitted messages count against the free disk space until it is measured again after their write")
+    @Test("disk space that is reserved for submitted messages is released only by a measurement after their write")
     func credit() {
         var budget = SpaceBudget()
         budget.onMeasured(self.space(free: 4), now: .now)
@@ -49,7 +49,7 @@ struct DiskSpaceTests {
     }
 
     @Test(
-        "after a message is refused for lack of space, storage counts as full until it would fit or a timeout passes",
+        "after refusing a message for lack of space, storage stays full until that message would fit or 60 s pass",
         arguments: [false, true]
     )
     func refusal(expires: Bool) {

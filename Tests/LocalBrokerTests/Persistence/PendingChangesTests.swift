@@ -142,7 +142,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteRetained(topic: Self.topic, stamp: 5)])
     }
 
-    @Test("pending messages that have not been delivered are written to storage in the order of their numbers")
+    @Test("pending messages are written to storage in the order of their message numbers")
     func journal() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 1))
@@ -218,7 +218,7 @@ struct PendingChangesTests {
         #expect(pending.isEmpty)
     }
 
-    @Test("if a message's deletion from storage fails and it is queued again, it is deleted after the new delivery")
+    @Test("a message that is queued again while its deletion is failing is still deleted after the new delivery")
     func failedDeletion() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7])

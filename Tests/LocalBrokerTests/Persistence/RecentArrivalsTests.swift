@@ -54,7 +54,7 @@ struct RecentArrivalsTests {
     }
 
     @Test(
-        "migrated sessions share their common stored messages even if each queue also has a message of its own",
+        "up to 62 migrated sessions share their common stored messages even if each also has a message of its own",
         arguments: [40, 100] as [UInt64]
     )
     func interleaved(sessions: UInt64) {

@@ -30,7 +30,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a stored queue's summary lists the deliveries after a given message, and names the last that got PUBREC")
+    @Test("a stored queue's summary gives the messages after a starting point, their size, and the last to get PUBREC")
     func tail() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -102,7 +102,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a database in an older format is migrated")
+    @Test("a database in format 1 keeps its rows when it is migrated to the current format")
     func earlierFormat() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -223,7 +223,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("an interrupted replacement of a corrupt database is completed")
+    @Test("if the replacement of a corrupt database was interrupted, the next start completes it")
     func truncated() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)
@@ -241,7 +241,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("an unfinished draft from a database repair is discarded, and the repair starts again")
+    @Test("if a database repair was interrupted, the next start discards its temporary file and repairs again")
     func begun() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)

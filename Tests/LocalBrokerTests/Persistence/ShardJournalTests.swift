@@ -142,7 +142,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 1, position: 3))
     }
 
-    @Test("a peer's stored stream position never passes a message whose write is deferred")
+    @Test("a peer's stored stream position does not advance past a message that has not been stored yet")
     func position() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "slow"] { driver.receive(for: name) }
@@ -151,7 +151,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 3, position: 3))
     }
 
-    @Test("a peer's QoS 2 message is stored together with the peer's stream position, which never moves backwards")
+    @Test("a QoS 2 message from a peer is stored in the same write as earlier deliveries and the stream position")
     func exactlyOnce() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")
@@ -164,7 +164,7 @@ struct ShardJournalTests {
         #expect(progress.last == complete)
     }
 
-    @Test("the messages of a subscriber that becomes slow are stored in order")
+    @Test("when a subscriber becomes slow, its deferred message is stored in the same write as its next message")
     func order() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")

@@ -51,7 +51,7 @@ struct StorageBacklogTests {
         #expect(backlog.isEmpty)
     }
 
-    @Test("a transaction too large for the free disk space is split only if allowed, and its first part is unconfirmed")
+    @Test("a transaction that exceeds the free disk space is split only if allowed, and is not acknowledged in part")
     func splitting() {
         var backlog = StorageBacklog()
         let receipt = JournalEntry.put(.receipt(Stored.Receipt(session: 2, packetID: 1)))

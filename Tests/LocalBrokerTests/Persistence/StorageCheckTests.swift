@@ -53,7 +53,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("checking a data directory that is in use reports that and leaves it unchanged")
+    @Test("checking a data directory that is open reports it as in use and leaves it unchanged")
     func inUse() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)

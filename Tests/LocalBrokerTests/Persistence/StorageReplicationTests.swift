@@ -59,7 +59,7 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("a write that needs no replication is acknowledged after earlier replicated writes, but reads do not wait")
+    @Test("while replicas have not confirmed a write, later writes are not acknowledged but reads still complete")
     func order() async throws {
         let replication = TestReplication()
         try await self.run(replication) { bench async throws in

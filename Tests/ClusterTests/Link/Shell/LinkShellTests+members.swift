@@ -8,7 +8,7 @@ import Testing
 /// Tests the link features that session migration needs: holding a peer's messages, and reporting members that will
 /// send nothing more.
 extension LinkShellTests {
-    @Test("a node can pause a peer's messages for longer than the idle timeout, and then gets them once and in order")
+    @Test("pausing a peer's messages for longer than the idle timeout keeps the link up and loses none of them")
     func holds() async throws {
         let (a, b, proxy) = try await self.pair()
         try await b.run { _, hub in hub.hold("a") }
@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a responsive member that gossip declares dead keeps its link only if it is reported alive again in time")
+    @Test("if gossip declares a responsive member dead, its link stays up only if it is reported alive again in time")
     func defersDeath() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)

@@ -140,7 +140,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("messages for an unreachable peer's persistent sessions are kept until it returns")
+    @Test("messages for persistent sessions on an unreachable peer are kept and delivered when the peer returns")
     func queuedForAbsentPeer() async throws {
         let a = try await RunningNode.start("a")
         let first = try await RunningNode.start("b")
@@ -263,7 +263,7 @@ struct LinkShellTests {
         try await a.stop()
     }
 
-    @Test("a link to a peer that cannot reach this node is open one way only")
+    @Test("if only one of two nodes can reach the other, both report their link as connecting and give the reason")
     func halfOpen() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
@@ -277,7 +277,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member at a public address is not linked to without a cluster key")
+    @Test("without a cluster key, a node refuses to link to a member that has a public address")
     func publicAddress() async throws {
         let log = LogLines()
         let a = try await RunningNode.start("a", log: log)
@@ -294,7 +294,7 @@ struct LinkShellTests {
     }
 
     @Test(
-        "a peer receives subscription changes as deltas, or as a snapshot if it is far behind, even across reconnects"
+        "a peer's copy of the subscription table catches up after 50,000 changes and a link reset"
     )
     func tables() async throws {
         let (a, b, proxy) = try await self.pair()
@@ -323,7 +323,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("two nodes find and exchange the retained messages that the other lacks")
+    @Test("when two nodes link, each receives the retained messages that only the other had")
     func retained() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
@@ -405,7 +405,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that cannot be linked to causes backpressure only for a bounded time")
+    @Test("if a link to a member cannot be opened, backpressure ends after a timeout and the backlog is dropped")
     func unreachable() async throws {
         let a = try await RunningNode.start("a") {
             $0.sender.messagesMax = 1_000
@@ -427,7 +427,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a stopping node first sends the messages that it has accepted")
+    @Test("a node sends its queued messages to its peer before it stops")
     func stopping() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })

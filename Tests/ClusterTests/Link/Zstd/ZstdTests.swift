@@ -88,7 +88,7 @@ struct ZstdTests {
         }
     }
 
-    @Test("a corrupt zstd stream ends in a typed error or in bounded output")
+    @Test("decompressing a corrupt zstd stream either throws a compression error or produces bounded output")
     func fuzz() throws {
         var generator = SplitMix64(seed: 5)
         var telemetry = Telemetry(publishers: 3)

@@ -108,7 +108,7 @@ struct BypassTests {
         #expect(nodes.cores["a"]?.needsResponseCheck == false)
     }
 
-    @Test("if all peers are slow, a session claim does not bypass the last one as soon as the others have responded")
+    @Test("if all peers are slow to respond to a session claim, the slowest gets extra time before it is bypassed")
     func slowCluster() {
         let nodes = Nodes()
         nodes.stalled = ["ba", "ca"]
@@ -152,7 +152,7 @@ struct BypassTests {
         #expect(nodes.isAccepted(migrated))
     }
 
-    @Test("a frozen node's session claim is refused when it resumes if another node has claimed the session since")
+    @Test("when a frozen node resumes, its pending claim is refused if another node has since claimed the session")
     func crossedClaims() {
         let nodes = Nodes()
         nodes.freezeC()
@@ -175,7 +175,7 @@ struct BypassTests {
         #expect(nodes.isAcceptedSoon(nodes.connect("s")) == isSent)
     }
 
-    @Test("a node that has lost all its links and regained one does not let session claims bypass the unlinked peers")
+    @Test("after a node loses all its links and regains one, its session claims do not bypass the unlinked peers")
     func rejoining() {
         let nodes = Nodes()
         nodes.freezeC()

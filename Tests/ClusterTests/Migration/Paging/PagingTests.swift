@@ -194,7 +194,7 @@ struct PagingTests {
     }
 
     @Test(
-        "if the source of a paged queue transfer dies, the destination drops its pages and declines the session later",
+        "if the source dies during a paged queue transfer, the destination drops the pages and does not resume it",
         arguments: 1...8
     )
     func death(step: Int) {
