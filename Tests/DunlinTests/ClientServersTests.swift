@@ -9,7 +9,7 @@ struct ClientServersTests {
         Member(name: address, address: address, port: 7946, state: state, tags: tags)
     }
 
-    @Test("each listener's servers topic lists the addresses of the live nodes that have it and are not draining")
+    @Test("the topic servers/<listener> lists that listener's address on every live node that is not draining")
     func topics() {
         let members = [
             Self.member("10.0.0.2", ["role": "dunlin", "mqtt": "1883", "ws": "8083"]),

@@ -31,7 +31,7 @@ struct ClusterKeyFileTests {
         try TextFile.read(file.path, bytesMax: 10_000)
     }
 
-    @Test("changing a key file with one key per line keeps that format, its comments and its blank lines")
+    @Test("a key change preserves the comments, blank lines and format of a key file that has one key per line")
     func lines() async throws {
         let (one, two, three) = (Self.texts[0], Self.texts[1], Self.texts[2])
         try await Self.withFile("# plant 7\n\n\(one)\n  # the next\n\(two)") { file in
@@ -45,7 +45,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("changing a key file that is a JSON array keeps that format")
+    @Test("a key file in JSON array format is still a JSON array after a key is added")
     func array() async throws {
         let (one, two) = (Self.texts[0], Self.texts[1])
         try await Self.withFile("[\"\(one)\"]") { file in

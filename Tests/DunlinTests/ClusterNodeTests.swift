@@ -16,7 +16,7 @@ struct ClusterNodeTests {
         return client
     }
 
-    @Test("two nodes act as one broker, list each other, and report when one leaves")
+    @Test("two embedded nodes form a cluster, forward messages and report membership changes")
     func cluster() async throws {
         let first = try await ClusterNode.start(.test("a"))
         let events = first.memberEvents()
@@ -97,7 +97,7 @@ struct ClusterNodeTests {
         await first.stop()
     }
 
-    @Test("a node that fails to start because a port is in use leaves no sockets open")
+    @Test("a node fails to start if its gossip or MQTT port is in use, and can start once the MQTT port is free")
     func failedStart() async throws {
         let first = try await ClusterNode.start(.test("a"))
         let taken = try #require(first.addresses["gossip"]?.split(separator: ":").last.flatMap { Int($0) })

@@ -49,7 +49,7 @@ struct ClusterSecretTests {
         #expect(!output.contains(Self.text))
     }
 
-    @Test("a node with a cluster secret refuses key changes from other members")
+    @Test("a node that uses a cluster secret refuses a request to add a cluster key")
     func keyChanges() throws {
         let change = ClusterSecurity(self.configuration).changeKeys(nil)
         #expect(throws: KeyRefusal.self) { try change?(.add(.random())) }

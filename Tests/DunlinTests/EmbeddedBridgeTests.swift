@@ -98,7 +98,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("a node fails to start if a bridge is invalid, or if the password file of a bridge it may run is missing")
+    @Test("a node fails to start if a bridge is invalid, or if a bridge that it may run has a missing password file")
     func invalid() async throws {
         try await Self.withRemote { bridge, _ in
             var wrong = bridge
@@ -144,7 +144,7 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("a peer whose release does not support bridges counts as responsive, and as running no bridge")
+    @Test("a peer whose release is too old for bridges is treated as running no bridges, not as unresponsive")
     func oldRelease() async {
         let line = await ControlRouter(release: "old").respond(
             Array(#"{"version":1,"command":"bridge-placement"}"#.utf8)

@@ -145,7 +145,7 @@ struct ReplicaComparisonTests {
         #expect(try receiver.onMessage(message) == .response(.none(.missingBatch)))
     }
 
-    @Test("a difference from the primary invalidates a replica, unless it was found in an earlier replica generation")
+    @Test("a comparison that finds a difference invalidates the replica, unless it compared an earlier generation")
     func difference() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         var earlier = try Self.page([])
@@ -157,7 +157,7 @@ struct ReplicaComparisonTests {
         #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
     }
 
-    @Test("a page of a replica comparison is rejected if it lacks its start key or has anything but its table's keys")
+    @Test("a replica comparison page is rejected if it lacks its start key, or contains a value or another table's key")
     func malformed() {
         let comparison = ReplicationMessage.Comparison(table: .receipts, isFirst: false, isLast: true)
         for changes in [[], [.put(Self.receipt(1))], [.delete(.session(1))]] as [[StorageChange]] {
@@ -243,7 +243,7 @@ struct ReplicaComparisonTests {
         }
     }
 
-    @Test("a replica node skips a comparison that refers to a different boot epoch or batch than its replica")
+    @Test("a replica node skips a comparison if its replica is at a different boot epoch or batch than the comparison")
     func otherPosition() async throws {
         try await self.withStore { store in
             var page = try Self.page([], isLast: true)

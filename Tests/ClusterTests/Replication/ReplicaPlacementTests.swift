@@ -22,7 +22,7 @@ struct ReplicaPlacementTests {
         return choice.chosen
     }
 
-    @Test("a primary chooses the members that follow it in a fixed ring as replica nodes, however they are listed")
+    @Test("a primary's replica nodes are the members that follow it in a fixed order that is the same on every node")
     func circle() {
         let circle = ["a"] + Self.ranking("a")
         #expect(Set(circle) == Set(Self.names))
@@ -57,7 +57,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a member that cannot hold a replica is not chosen as a replica node",
+        "a member is not chosen as a replica node if it is unlinked, draining, diskless or has replication disabled",
         arguments: [
             Member(name: "b", isLinked: false),
             Member(name: "b", hasReplicas: false),
@@ -108,7 +108,7 @@ struct ReplicaPlacementTests {
     }
 
     @Test(
-        "a primary asks a member that refused a replica again soon, but backs off if a long transfer was wasted",
+        "a primary soon retries a member that refused a replica, but backs off if the refusals waste long transfers",
         arguments: [
             (false, 5_000, [2, 2, 2]), (true, 5_000, [1, 2, 4, 8, 16, 30, 30]), (true, 500, [1, 2, 4, 5, 5]),
             (true, 10, [1, 2, 2]),
@@ -129,7 +129,7 @@ struct ReplicaPlacementTests {
         }
     }
 
-    @Test("replica placement ranks an unresponsive member last, and skips one that is short of disk for 30 s")
+    @Test("as a replica node, an unresponsive member is the last choice, and one low on disk space is skipped for 30 s")
     func failed() {
         var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
@@ -160,7 +160,7 @@ struct ReplicaPlacementTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("a primary reports too few replica zones while another zone's node is unresponsive, until that node returns")
+    @Test("a primary uses a replica node in its own zone until an unresponsive node in another zone rejoins")
     func zoneReturns() {
         let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
         var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 1)

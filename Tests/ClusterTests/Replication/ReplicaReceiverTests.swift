@@ -124,7 +124,7 @@ struct ReplicaReceiverTests {
         #expect(try receiver.onMessage(rest) == .apply(Self.batch(6, 1)))
     }
 
-    @Test("a replica node rejects interleaved batches, and malformed changes invalidate its replica")
+    @Test("a replica node rejects interleaved batches, and invalidates its replica if a batch is malformed")
     func malformed() throws {
         var receiver = Self.following
         _ = try receiver.onMessage(ReplicationMessage(generation: 2, batch: 6, hasMore: true))

@@ -135,7 +135,7 @@ struct ReplicaSenderTests {
     }
 
     @Test(
-        "a primary abandons a replica that needs a batch that the primary no longer has in its buffer",
+        "a primary abandons a replica that cannot catch up from the buffered batches after reconnecting",
         arguments: [
             ReplicationResponse.replicated(ReplicaPosition(generation: 3, batch: 4, page: 2)), .none(.noReplica),
             .replicated(ReplicaPosition(generation: 2, batch: 9, page: 2)),
@@ -182,7 +182,7 @@ struct ReplicaSenderTests {
         #expect(sender.onTime(Self.at(10_000)) == [.givenUp(.unresponsive)])
     }
 
-    @Test("a primary makes storage writes wait while its replica has 8 MiB unconfirmed")
+    @Test("a primary pauses storage writes while its replica has 8 MiB or more left to confirm")
     func full() throws {
         var sender = try Self.inSync()
         let changes = ByteBuffer(repeating: 0, count: 5 << 20)

@@ -83,7 +83,7 @@ struct ReplicatedChangesTests {
         }
     }
 
-    @Test("replicating the storage and deletion of a small message adds at most 50 bytes to the message's own size")
+    @Test("replication adds at most 50 bytes of overhead for storing and then deleting a small message")
     func size() throws {
         var telemetry = Telemetry(publishers: 1)
         var record = ByteBuffer()

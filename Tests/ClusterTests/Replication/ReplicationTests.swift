@@ -190,7 +190,7 @@ struct ReplicationTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a replica node refuses to start a new replica of a primary while it detaches the current replica")
+    @Test("while a node is detaching a replica from its primary, it refuses that primary's replication connections")
     func detached() async throws {
         let log = LogLines(level: .debug)
         let nodes = try await self.start(["a", "b"], log: log)
@@ -306,7 +306,7 @@ struct ReplicationTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a stopping node sends its last batch to its replica node")
+    @Test("a primary that is stopping sends its last batch to its replica node before it stops")
     func stop() async throws {
         let nodes = try await self.start(["a", "b"])
         try await self.load(nodes[0].node, seed: 6)

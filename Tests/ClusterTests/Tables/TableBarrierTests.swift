@@ -8,7 +8,7 @@ import Testing
 struct TableBarrierTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("callers that wait for peers to acknowledge subscription table changes are released in the changes' order")
+    @Test("waits for subscription table changes end in order as peers acknowledge those changes")
     func acknowledged() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 1, deadline: self.start + .milliseconds(100))
@@ -19,7 +19,7 @@ struct TableBarrierTests {
         #expect(barrier.isEmpty)
     }
 
-    @Test("the wait for peers to acknowledge a subscription table change ends at its deadline if one does not respond")
+    @Test("if a peer does not acknowledge a subscription table change, the wait for it ends at the deadline")
     func deadline() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 9, deadline: self.start + .milliseconds(100))

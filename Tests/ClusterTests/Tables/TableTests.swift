@@ -35,7 +35,9 @@ struct TableTests {
         #expect(one.digest == other.digest)
     }
 
-    @Test("a subscription table's change log has count and size limits, and a peer too far behind gets a snapshot")
+    @Test(
+        "a peer gets a snapshot of a subscription table if the changes that it missed no longer fit in the change log"
+    )
     func log() {
         for (filterBytes, retained) in [(10, 100), (1_000, 20)] {
             var origin = OwnTable(logMax: 100, logBytesMax: 20_000)
@@ -62,7 +64,7 @@ struct TableTests {
     }
 
     @Test(
-        "a subscription table's log keeps 1024 changes, or as many changes as the table has entries if that is more",
+        "a subscription table's log keeps at least 1024 changes, and at least as many as the table has entries",
         arguments: [10, 5_000]
     )
     func logLength(size: Int) {

@@ -48,7 +48,7 @@ struct StoredMessageTests {
     // MARK: Restarts
 
     @Test(
-        "QoS 0 messages are queued and stored for an offline client only if that is enabled",
+        "QoS 0 messages are queued and stored for an offline client only if QoS 0 queueing is enabled",
         arguments: [false, true]
     )
     func atMostOnce(isWanted: Bool) async throws {
@@ -178,7 +178,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a shared subscription's message stored before a restart goes to another member if its member's session ends")
+    @Test("after a restart, a share group member's queued message goes to another member when its session ends")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -224,7 +224,7 @@ struct StoredMessageTests {
     // MARK: Acknowledgements
 
     @Test(
-        "a message is acknowledged once it is stored, whichever shards its receivers are on",
+        "a message is acknowledged only after it is stored, whichever shards its subscribers are on",
         arguments: [1, 3],
         [QoS.atLeastOnce, .exactlyOnce]
     )
@@ -252,7 +252,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a large fan-out is acknowledged only once all its deliveries are stored")
+    @Test("a message with very many subscribers is acknowledged only after all its deliveries are stored")
     func veryMany() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

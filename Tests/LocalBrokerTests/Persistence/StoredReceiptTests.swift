@@ -34,7 +34,7 @@ struct StoredReceiptTests {
 
     private func acknowledgement(_ packetID: UInt16) -> Packet { .ack(Ack(.pubRec, packetID: packetID)) }
 
-    @Test("a QoS 2 message resent after a restart is forwarded to peers that had not confirmed it, but not redelivered")
+    @Test("a QoS 2 message resent after a restart is forwarded to peers that had not confirmed it, but delivered once")
     func unconfirmed() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -157,7 +157,9 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("a session is captured for migration only after peers have confirmed its QoS 2 messages")
+    @Test(
+        "a publisher's session is not sent to another node until peers have confirmed the QoS 2 messages it published"
+    )
     func migratedSession() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)

@@ -64,7 +64,7 @@ struct SubmissionQueueTests {
         return .enqueue(delivery, record: [])
     }
 
-    @Test("if two shards delete each other's unwritten deliveries, storage gets both additions before the deletions")
+    @Test("if two shards delete each other's unwritten deliveries, storage gets the deliveries before their deletions")
     func crossedDeletions() {
         var queue = SubmissionQueue(shards: 2)
         let there = StorageGroup(number: 1, parts: 2, source: 0)
@@ -83,7 +83,10 @@ struct SubmissionQueueTests {
         #expect(changes == ["add 1", "add 2", "delete 1", "delete 2"])
     }
 
-    @Test("if two shards exchange sessions, storage gets a delivery's addition before its deletion", arguments: [0, 1])
+    @Test(
+        "if two shards swap sessions, storage gets a delivery before the deletion of that delivery",
+        arguments: [0, 1]
+    )
     func exchangedSessions(source: Int) {
         var queue = SubmissionQueue(shards: 2)
         let there = StorageGroup(number: 1, parts: 2, source: 0)
@@ -95,7 +98,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(adding, from: source)) == [1, 2])
     }
 
-    @Test("a shard's storage submissions keep their order while an earlier one waits for its group")
+    @Test("a storage submission that waits for its cross-shard group delays only its own shard's later submissions")
     func order() {
         var queue = SubmissionQueue(shards: 2)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)
@@ -105,7 +108,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(5), from: 0)) == [5])
     }
 
-    @Test("groups of storage submissions do not deadlock if shards submit them in opposite orders")
+    @Test("two cross-shard groups of storage submissions do not deadlock if the shards submit them in opposite orders")
     func overlappingGroups() {
         var queue = SubmissionQueue(shards: 2)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)
@@ -114,7 +117,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(4, self.group(1)), from: 1)) == [1, 3, 2, 4])
     }
 
-    @Test("a complete group of storage submissions waits for an earlier incomplete one")
+    @Test("a complete cross-shard group of storage submissions waits for an earlier incomplete group on the same shard")
     func incomplete() {
         var queue = SubmissionQueue(shards: 3)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)
@@ -123,7 +126,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(4, self.group(1)), from: 2)) == [1, 2, 3, 4])
     }
 
-    @Test("a storage submission that belongs to two groups waits until both are complete")
+    @Test("a storage submission that belongs to two cross-shard groups waits until both groups are complete")
     func severalGroups() {
         var queue = SubmissionQueue(shards: 3)
         #expect(queue.add(self.submission(1, self.group(1), self.group(2)), from: 0).isEmpty)
@@ -132,7 +135,7 @@ struct SubmissionQueueTests {
     }
 
     @Test(
-        "a long chain of overlapping groups of storage submissions is held until complete, and takes linear work"
+        "a long chain of overlapping cross-shard groups goes to storage only when complete, and takes linear time"
     )
     func longChain() {
         var queue = SubmissionQueue(shards: 3)
@@ -145,7 +148,7 @@ struct SubmissionQueueTests {
         #expect(queue.examinedGroups <= 2 * 3_000)
     }
 
-    @Test("with random groups, exactly those storage submissions are held that depend on an incomplete group")
+    @Test("in a random sequence, a storage submission waits exactly when it depends on an incomplete cross-shard group")
     func randomGroups() {
         var generator = SplitMix64(seed: 1)
         var queue = SubmissionQueue(shards: 4)

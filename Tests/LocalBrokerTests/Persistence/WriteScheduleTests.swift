@@ -13,7 +13,9 @@ struct WriteScheduleTests {
         return [StorageSubmission(entries: Array(repeating: entry, count: count), urgency: urgency)]
     }
 
-    @Test("low-priority storage changes share the deadline of the first, and are written early if a message is stored")
+    @Test(
+        "low-priority storage changes are written 200 ms after the first one, or sooner with a higher-priority change"
+    )
     func lazyChanges() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == self.time(201))

@@ -14,7 +14,7 @@ struct ReplicationGateTests {
         func add() { self.passed.add(1, ordering: .acquiringAndReleasing) }
     }
 
-    @Test("the storage writer waits while too many bytes are unconfirmed by replicas or queued for the link loop")
+    @Test("the storage writer pauses while too much written data is still waiting to be replicated")
     func waiting() async throws {
         let gate = ReplicationGate()
         let passes = Passes()

@@ -49,7 +49,7 @@ struct DetachedReplicaTests {
     }
 
     @Test(
-        "of two replicas of a primary found at startup, the one from the earlier boot epoch is kept only if promoted",
+        "at startup, a node keeps a replica from a primary's earlier boot epoch only if that replica was promoted",
         arguments: [false, true]
     )
     func group(wasPromoted: Bool) async throws {

@@ -28,7 +28,7 @@ struct ReplicaBacklogTests {
         )
     }
 
-    @Test("a replica node confirms batches from memory if its disk stalls, and can still look up their sessions")
+    @Test("if its disk stalls, a replica node confirms batches from memory and can still find the sessions in them")
     func confirms() {
         var backlog = ReplicaBacklog()
         let first = backlog.add(self.batch(1), isOfCompleteReplica: true, now: self.start)

@@ -49,7 +49,7 @@ struct ClientPagesTests {
         #expect(page.nodes == [UnavailableNode(name: "b2", reason: .unlinked)])
     }
 
-    @Test("the cluster's client list reports a node's release as too old if that node ignores the filter by user name")
+    @Test("when clients are listed by user name, a node that ignores this filter is reported as running an old release")
     func oldNode() async throws {
         let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { request, name throws(ConsoleProblem) in
             var response = try self.respond(request, name)

@@ -15,7 +15,7 @@ struct ClusterHistoryTests {
         return ClusterHistory(.hour, end: 0, responses: responses, missing: missing)
     }
 
-    @Test("the cluster history sums the nodes' values, takes the maximum for retained messages, and preserves gaps")
+    @Test("the cluster history sums the nodes' values, except for retained messages, where it takes the maximum")
     func sums() throws {
         let history = self.combine([[], self.point(1), self.point(2)], [[], [], self.point(3)])
         let sent = try #require(history.series["sent"])

@@ -98,7 +98,7 @@ struct ConsoleAccessTests {
         #expect(try isRefused([("Origin", "http://")]))
     }
 
-    @Test("a console login lasts until it expires, its user's password changes, or it is closed")
+    @Test("a console login ends when it expires, when the user's password changes, or when the user logs out")
     func logins() async throws {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)

@@ -23,7 +23,7 @@ struct ConsoleExposureTests {
         return await console.respond(request).status.code
     }
 
-    @Test("an embedded console refuses anonymous requests by default if the node's MQTT listener is restricted")
+    @Test("an embedded console refuses anonymous requests by default if the node's MQTT listener has a mount point")
     func embedded() async throws {
         var restricted = ClusterNodeConfiguration.test("a")
         restricted.broker.listeners[0].mountPoint = "hall/"

@@ -11,7 +11,7 @@ struct ConsoleLoginTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let ann = ConsoleSessions.Owner(name: "ann")
 
-    @Test("a console login reaches a peer without revealing its token, and expires on time despite a different clock")
+    @Test("a peer gets a console login without its token, and expires it on time even if the nodes' clocks differ")
     func lifetime() throws {
         var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
         issuer.open("secret-token", self.ann, now: self.now)
@@ -25,7 +25,7 @@ struct ConsoleLoginTests {
     }
 
     @Test(
-        "two nodes agree on a console login after one exchange, and it is closed on both if either had a logout",
+        "after one exchange, two nodes agree on a console login, and a logout on either node applies to both",
         arguments: 0..<9
     )
     func exchange(states: Int) {
@@ -67,7 +67,7 @@ struct ConsoleLoginTests {
     }
 
     @Test(
-        "disabling, deleting or banning a user ends their console login, even if the password file lists them too",
+        "disabling, deleting or banning a user ends their console login, even if they are also in the password file",
         arguments: [
             DirectoryChange.setDisabled(name: "ann", isDisabled: true), .deleteUser(name: "ann"),
             .addBan(kind: .user, value: "ann", seconds: nil, reason: nil),

@@ -71,7 +71,7 @@ struct ConsoleValueTests {
         #expect(!watch.isAnyStuck([busy, idle], now: start + .seconds(90)))
     }
 
-    @Test("a login link works once, and expires after five minutes")
+    @Test("a console login link works once, and expires after five minutes")
     func link() {
         var sessions = ConsoleSessions()
         let now = NIODeadline.uptimeNanoseconds(1)
@@ -82,7 +82,9 @@ struct ConsoleValueTests {
         #expect(tries == [false, true, false, false])
     }
 
-    @Test("the console passes a WebSocket request to the broker with the browser's address, but no token or Origin")
+    @Test(
+        "the console forwards a WebSocket request to the broker with the browser's address, removing token and Origin"
+    )
     func webSocket() throws {
         let headers = HTTPHeaders([
             ("Host", "a:7948"), ("Origin", "http://a:7948"), ("Upgrade", "websocket"),

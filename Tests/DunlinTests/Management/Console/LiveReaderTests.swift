@@ -42,7 +42,7 @@ struct LiveReaderTests {
         #expect(second.items.map(\.body.text) == ["c1"] && second.missing.isEmpty)
     }
 
-    @Test("reading live events fails if the only node does not respond")
+    @Test("reading live events from a single node fails if that node does not respond")
     func alone() async {
         await #expect(throws: ConsoleProblem.self) {
             try await Self.reader(["c"], [:]).part(after: LiveCursor())

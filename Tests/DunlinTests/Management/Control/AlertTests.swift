@@ -119,7 +119,7 @@ struct AlertTests {
         #expect(losses.alerts(of: "n1").map(\.identity) == ["bridge_dropped n1 hq"])
     }
 
-    @Test("adopting a failed node's sessions is reported as stalled if it keeps restarting without progress")
+    @Test("an alert is raised if the adoption of a failed node's sessions keeps restarting without making progress")
     func anAdoptionThatKeepsRestartingIsStalled() {
         var watch = AdoptionWatch()
         let steps: [(seconds: Int64, sessions: Int, bytes: Int)] = [

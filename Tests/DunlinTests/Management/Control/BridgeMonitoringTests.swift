@@ -45,7 +45,7 @@ struct BridgeMonitoringTests {
         #expect(item.node == "b" && item.state == .connecting && item.error != nil)
     }
 
-    @Test("an orphaned bridge session passes node check, and the bridge list explains how to delete it")
+    @Test("the session of a removed bridge does not fail 'node check', and the bridge list explains how to delete it")
     func orphan() throws {
         let survey = try self.survey(self.item("a", .orphaned), peers: [])
         #expect(survey.differences.isEmpty)
@@ -53,7 +53,7 @@ struct BridgeMonitoringTests {
     }
 
     @Test(
-        "node check reports a bridge that has other settings on a node, or is missing there, even on an older release"
+        "'node check' reports a bridge that is missing on some nodes or whose settings differ between nodes"
     )
     func differences() async throws {
         let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest().encodedLine())

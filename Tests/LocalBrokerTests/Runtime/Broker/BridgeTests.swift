@@ -23,7 +23,7 @@ struct BridgeTests {
     // MARK: Subscriptions
 
     @Test(
-        "a bridge does not receive its own messages, and receives others with their original RETAIN flag",
+        "a bridge does not receive its own messages, and receives other clients' messages with RETAIN as published",
         arguments: [ProtocolVersion.v31, .v311]
     )
     func options(version: ProtocolVersion) async throws {

@@ -80,7 +80,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("an unknown protocol level gets return code 1 and the connection is closed")
+    @Test("a CONNECT with an unknown protocol level is refused with return code 1, and the connection is closed")
     func unknownLevel() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client(.v311)
@@ -110,7 +110,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("an empty identifier for a persistent session is refused in MQTT 3.1.1")
+    @Test("an MQTT 3.1.1 client that requests a persistent session with an empty client identifier is refused")
     func emptyIdentifier() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client(.v311)
@@ -134,7 +134,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("a client that does not complete CONNECT in time is closed")
+    @Test("the broker closes a connection that does not send a complete CONNECT within the connect timeout")
     func timeout() async throws {
         try await TestBroker.run(.test { $0.connectTimeoutSeconds = 1 }) { broker in
             let silent = try await broker.client(.v311)

@@ -90,7 +90,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("acknowledgements for unknown packet identifiers are ignored")
+    @Test("an acknowledgement for an unknown packet identifier is ignored, except that PUBREC is answered with PUBREL")
     func strayAcknowledgements() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -173,7 +173,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a client that does not read loses QoS 0 messages beyond its limit, and other clients lose none")
+    @Test("a subscriber that stops reading loses the QoS 0 messages beyond its queue limit, and others lose none")
     func slowReader() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 256 * 1024 }) { broker in
             let slow = try await broker.connect("slow", receiveBuffer: 4096)
@@ -215,7 +215,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a publisher under backpressure resumes, and its messages stay in order")
+    @Test("a slow subscriber gets all of a burst of QoS 1 messages in order, and the publisher gets every PUBACK")
     func slowConsumer() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 64 * 1024 }) { broker in
             let client = try await broker.connect("a") { $0.receiveMaximum = 1 }

@@ -19,7 +19,7 @@ struct PromotedReplicaTests {
         )
     }
 
-    @Test("a session in a promoted replica counts as older than one created on a node, even if the clocks disagree")
+    @Test("a session in a promoted replica has an older epoch than a session that was just created on a node")
     func epochs() async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(

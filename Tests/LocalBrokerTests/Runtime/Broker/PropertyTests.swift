@@ -108,7 +108,7 @@ struct PropertyTests {
 
     // MARK: Topic aliases of the broker
 
-    @Test("a client that accepts aliases is sent the topic name only once")
+    @Test("a subscriber that accepts topic aliases is sent a topic's name only once per connection")
     func outboundAlias() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s", isPersistent: true) { $0.topicAliasMaximum = 1 }
@@ -152,7 +152,7 @@ struct PropertyTests {
 
     // MARK: Packet sizes
 
-    @Test("a response larger than the client's maximum packet size closes the connection with 0x95")
+    @Test("if a SUBACK would exceed the client's maximum packet size, the connection is closed with 0x95")
     func responseTooLarge() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.maximumPacketSize = 40 }

@@ -21,7 +21,7 @@ struct ServiceTests {
         }
     }
 
-    @Test("cancelling the task of run() stops the broker")
+    @Test("cancelling the task that runs a broker stops the broker")
     func cancelled() async throws {
         let broker = try await Broker.start(configuration: .test())
         let task = Task { try await broker.run() }
@@ -42,7 +42,7 @@ struct ServiceTests {
         #expect(await Self.hasStopped(broker))
     }
 
-    @Test("withBroker stops the broker whether its body returns, throws, is cancelled or stops it first")
+    @Test("withBroker leaves the broker stopped whether its closure returns, throws or is cancelled")
     func withBroker() async throws {
         let first = try await Broker.withBroker(.test()) { broker in
             #expect(await Self.hasStopped(broker) == false)

@@ -21,7 +21,7 @@ struct ClockTests {
     }
 
     @Test(
-        "within one boot, the monotonic clock measures the broker's downtime regardless of the wall clock",
+        "if the broker restarts without a reboot, its downtime is measured by the monotonic clock, not the wall clock",
         arguments: [1_030_000, 1_000_000 + 9 * day, 0] as [UInt64]
     )
     func sameBoot(wall: UInt64) {
@@ -30,7 +30,7 @@ struct ClockTests {
         #expect(clock.startMilliseconds == 930_000)
     }
 
-    @Test("after a reboot, the wall clock measures the downtime unless it has gone backwards")
+    @Test("after a reboot, the broker's downtime is measured by the wall clock, or is zero if that clock went back")
     func otherBoot() {
         let stored = StoredClock(Self.reading("x", uptime: 100, wall: 1_000_000), monotonicMilliseconds: 900_000)
         for boot in ["y", nil] {

@@ -35,7 +35,7 @@ struct LoopJobSchedulerTests {
         #expect(second.steps == [50, 100])
     }
 
-    @Test("the pause between two turns of background jobs starts after the loop's other tasks have run")
+    @Test("the pause between background job steps starts only after the event loop's other tasks have run")
     func pauseAfterOtherTasks() async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let scheduler = LoopJobScheduler(loop: loop)
@@ -54,7 +54,7 @@ struct LoopJobSchedulerTests {
         #expect(try await nextTurn.futureResult.get() >= end + LoopJobScheduler.pause)
     }
 
-    @Test("a background job runs one step per turn, however often it is scheduled")
+    @Test("a background job that is scheduled several times before it runs is run only once")
     func once() {
         let loop = EmbeddedEventLoop()
         let scheduler = LoopJobScheduler(loop: loop)

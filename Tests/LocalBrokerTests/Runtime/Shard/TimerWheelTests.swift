@@ -35,7 +35,7 @@ struct TimerWheelTests {
         #expect(late > due && late - due <= .microseconds(62_500))
     }
 
-    @Test("a thousand distant timers wake their loop at most once a second")
+    @Test("a thousand timers that are due in 10 to 20 seconds wake the event loop at most once a second")
     func shared() {
         var wheel = TimerWheel<Int>()
         let wakes = (0..<1000).filter { number in

@@ -23,7 +23,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "the ACL can allow part of what an ordinary subscription matches, but a shared subscription is all or nothing",
+        "the ACL can partly allow an ordinary subscription, but denies a shared one unless it is fully allowed",
         arguments: [
             ("plant/a/+", TopicRules.Coverage.full), ("#", .part), ("+/a", .part), ("plant/#", .part),
             ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .full),
@@ -42,7 +42,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "a"))
     }
 
-    @Test("an ACL read rule permits subscribing, a write rule permits publishing, and a rule with neither permits both")
+    @Test("an ACL 'read' rule permits subscribing, a 'write' rule permits publishing, and the default permits both")
     func permissions() throws {
         let rules = try self.rules("topic read r/#\ntopic write w/#\ntopic readwrite b/#\ntopic c/#\n")
         #expect([("r/a"), ("w/a"), ("b/a"), ("c/a")].map { self.publishes(rules, $0) } == [false, true, true, true])

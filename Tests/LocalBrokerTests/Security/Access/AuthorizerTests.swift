@@ -191,7 +191,7 @@ struct AuthorizerTests {
     }
 
     @Test(
-        "if the authorizer times out, an MQTT 3 publisher is disconnected unacknowledged and can resend its message",
+        "if the authorizer times out, an MQTT 3 publisher is disconnected without an acknowledgement and can resend",
         arguments: [QoS.atLeastOnce, .exactlyOnce]
     )
     func timeoutInMQTT3(qos: QoS) async throws {
@@ -214,7 +214,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("an overloaded authorizer disconnects an MQTT 3 publisher at QoS 1, but not at QoS 0")
+    @Test("if the authorizer is overloaded, an MQTT 3 client is disconnected for publishing at QoS 1, but not at QoS 0")
     func overloadInMQTT3() async throws {
         try await self.run(\.access.maximumPendingDecisions, 0) { broker, _ in
             let client = try await broker.connect("p", .v311)
@@ -281,7 +281,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a will is not published if an ACL reload denies it while its session is being resumed")
+    @Test("a will is not published if the ACL is reloaded to deny it while the client is still connecting")
     func willWhileConnecting() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", "topic ok/#\n")

@@ -96,7 +96,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("the SCRAM user must match the certificate, regardless of the user name in CONNECT")
+    @Test("a SCRAM login's user must match the client certificate's name, regardless of the user name in CONNECT")
     func scramUser() async throws {
         for mode in [ClientCertificates.required, .optional] {
             try await self.run(mode, passwords: true) { certificates, broker in
@@ -136,7 +136,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("with optional certificates, a client without one must log in with a password")
+    @Test("if client certificates are optional, a client without a certificate must log in with a password")
     func optional() async throws {
         try await self.run(.optional, passwords: true) { certificates, broker in
             #expect(try await self.response(broker, nil, .test("a")).1 == .notAuthorized)

@@ -58,7 +58,7 @@ struct DecisionPoolTests {
         return self.events.all
     }
 
-    @Test("if one address fills the pool of pending access decisions, its newest requests give way to other addresses")
+    @Test("if one address fills the pool of access decisions, requests from other addresses evict its newest requests")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }
@@ -78,7 +78,7 @@ struct DecisionPoolTests {
         #expect(pool.pendingCount == 4)
     }
 
-    @Test("new access requests are refused as busy once too many evicted requests keep running despite cancellation")
+    @Test("new access requests are refused as busy if too many cancelled requests are still running")
     func boundedGivenUp() async throws {
         let pool = DecisionPool(pendingMax: 2, timeout: .hours(1))
         for index in 1...6 {
@@ -158,7 +158,7 @@ struct FairSchedulerTests {
         #expect(try await eventually { self.gate.open() })
     }
 
-    @Test("with more than two cores, password hashing leaves one core to connected clients")
+    @Test("with more than two cores, password hashing uses all cores but one")
     func threads() {
         #expect([1, 2, 3, 4, 8].map { AccessControl.passwordThreads(cores: $0) } == [1, 2, 2, 3, 7])
     }

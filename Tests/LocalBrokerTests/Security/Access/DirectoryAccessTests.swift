@@ -87,7 +87,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a directory user logs in only with the right password, and with its client ID if it is bound to one")
+    @Test("a directory user must log in with the right password and, if bound to a client ID, with that ID")
     func logins() async throws {
         try await self.run { broker in
             try await broker.change(.user("bound", id: "one"), .addUser(name: "none", user: DirectoryUser()))
@@ -208,7 +208,7 @@ struct DirectoryAccessTests {
     }
 
     @Test(
-        "deleting a user ends its sessions and discards its wills, even if it is added again at once",
+        "deleting a user ends their sessions and discards their wills, even if the user is re-created at once",
         arguments: [false, true]
     )
     func deletion(isAddedAgain: Bool) async throws {
@@ -271,7 +271,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a retained message is not sent to new subscribers once its publisher loses the role that allowed publishing")
+    @Test("if retained sources are checked, a retained message is withheld once its publisher may no longer publish it")
     func retainedSource() async throws {
         try await self.run { configuration, _ in
             configuration.access.checksRetainedSource = true
@@ -332,7 +332,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a user is refused as busy until the user's new role has replicated to the node, and loses no messages")
+    @Test("a user whose new role has not yet reached the node is refused as busy, and their session loses no messages")
     func missingRole() async throws {
         try await self.run { broker in
             let alice = try await broker.user("alice", isPersistent: true)

@@ -88,7 +88,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("SCRAM refuses a wrong password, an unknown user or a user other than CONNECT's only after a full exchange")
+    @Test("a SCRAM login with a wrong password or a wrong user name is refused only after the full exchange")
     func wrong() async throws {
         try await self.run { broker, _ in
             let cases: [(SCRAMClient, String?)] = [
@@ -131,7 +131,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("before CONNACK, only DISCONNECT or an AUTH that continues the same method is accepted")
+    @Test("during enhanced authentication, any packet but DISCONNECT or the expected AUTH is a protocol error")
     func order() async throws {
         try await self.run { broker, _ in
             for packet in [
@@ -177,7 +177,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("the connect timeout includes the authentication exchange")
+    @Test("the connect timeout closes a connection whose client does not answer an authentication challenge")
     func timeout() async throws {
         try await TestFiles.run { files in
             let configuration = try BrokerConfiguration.access(passwords: files.writePasswords("alice")) {
@@ -283,7 +283,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a custom authentication method can accept, refuse and time out")
+    @Test("a custom authentication method can accept or refuse a client, and the client is refused if the method hangs")
     func own() async throws {
         let clock = DecisionClock()
         let configuration = BrokerConfiguration.test {

@@ -9,7 +9,7 @@ import Testing
 @Suite("Client authentication")
 struct LoginTests {
     @Test(
-        "the correct password is accepted, and a wrong, missing or other user's password is refused",
+        "a client is accepted with the correct password, and refused if the password is wrong or missing",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func passwords(version: ProtocolVersion) async throws {
@@ -157,7 +157,7 @@ struct LoginTests {
         }
     }
 
-    @Test("an invalid or missing access file prevents startup, and the error names it")
+    @Test("the broker fails to start if a password, ACL or JWT secret file is invalid or missing")
     func wrongFile() async throws {
         try await TestFiles.run { files in
             let wrong = try files.write("wrong", "alice\n")
