@@ -45,7 +45,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("a successful HTTP authentication response is interpreted according to the configured service format")
+    @Test("the HTTP authentication service's response decides a login according to the configured format")
     func responses() async throws {
         let rows: [(HTTPAuthFormat, Int, String, String)] = [
             (.emqx, 204, "", "accepted"),
@@ -85,7 +85,7 @@ struct HTTPAuthServiceTests {
     }
 
     @Test(
-        "HTTP status 400, 401, 403 or 404 denies a login in the go-auth format, and is an outage in other formats",
+        "without a valid response body, HTTP status 400, 401, 403 or 404 denies a login only in the go-auth format",
         arguments: HTTPAuthFormat.allCases
     )
     func statuses(format: HTTPAuthFormat) async throws {
@@ -120,7 +120,7 @@ struct HTTPAuthServiceTests {
     }
 
     @Test(
-        "an EMQX response with an unsupported or invalid acl denies the login",
+        "a login is denied if the EMQX-format response has an unsupported or invalid ACL",
         arguments: [
             "[1]", "[{}]", #"[{"permission":"deny","action":"all","topic":"${cert_subject}"}]"#,
             #"[{"permission":"allow","action":"all","topic":"t","ipaddr":"::1"}]"#,

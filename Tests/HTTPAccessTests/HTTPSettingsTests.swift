@@ -53,7 +53,7 @@ struct HTTPSettingsTests {
         }
     }
 
-    @Test("resolving an http URL's host returns only the addresses that the policy allows, with failed addresses last")
+    @Test("an http URL's host resolves only to addresses that the plain HTTP policy allows, with failed addresses last")
     func resolution() async throws {
         let all = try ["192.0.2.1", "10.0.0.1", "10.0.0.2"].map { try SocketAddress(ipAddress: $0, port: 80) }
         let lookup = MultiThreadedEventLoopGroup.singleton.next().makeSucceededFuture(all)

@@ -20,7 +20,7 @@ struct BridgeSettingsTests {
         "bridges:\n  hq:\n" + BridgeYAML.lines(bridge, showsPassword: true).map { "    \($0)\n" }.joined()
     }
 
-    @Test("every bridge setting is read from YAML into its property, and written back unchanged")
+    @Test("every bridge setting is read from YAML into the bridge's configuration, and written back unchanged")
     func allKeys() throws {
         let yaml = """
             bridges:
@@ -121,7 +121,7 @@ struct BridgeSettingsTests {
         #expect(BridgeYAML.redacted(address: address) == shown)
     }
 
-    @Test("bridge settings accept nested keys, units and keywords like other settings")
+    @Test("bridge settings accept nested keys, size units and the keyword unlimited")
     func syntax() throws {
         let layer = try Self.read(Self.minimal + "    queue: {size: 2M, age: Unlimited}\n    tls.ca: ca\n")
         let bridge = try #require(layer.bridges.first).configuration

@@ -131,7 +131,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "Unicode spaces in a settings file are treated as ASCII spaces in indentation, after keys and around values",
+        "Unicode spaces in a settings file's indentation or around its keys and values are treated as ASCII spaces",
         arguments: [
             "mqtt:\n\u{A0}\u{A0}port:\u{A0}1893", "mqtt:\n  port: \u{A0}1893\u{A0}", "mqtt-port\u{A0}: 1893",
             "\"mqtt-port\":\u{3000}1893 # a:\u{A0}b",

@@ -92,7 +92,7 @@ struct IdentitySettingsTests {
     }
 
     @Test(
-        "a syntax error in the settings file does not quote a secret",
+        "the error message for invalid syntax in the settings file does not reveal a secret",
         arguments: [
             "cluster-secret:hunter2\nname: a", "cluster:\n  secret:hunter2", "cluster: {secret:hunter2}",
             "auth-url:https://ann:hunter2@localhost\nname: a", "cluster-secret: [hunter2]",

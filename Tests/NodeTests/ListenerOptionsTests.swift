@@ -21,7 +21,7 @@ struct ListenerOptionsTests {
         #expect(listeners.map { $0.webSocket?.path } == [nil, "/mqtt"])
     }
 
-    @Test("a certificate adds the TLS listeners, and all of them use it")
+    @Test("configuring a certificate adds the mqtts and wss listeners, with the given TLS settings")
     func secure() throws {
         let options = try NodeOptions.parse(
             Self.certificate + [

@@ -74,7 +74,7 @@ struct MessageOutputTests {
         #expect(objects[0] == objects[1])
     }
 
-    @Test("without a format, node sub prints the payload, after the topic in verbose mode")
+    @Test("without a format, node sub prints only the payload, or the topic and the payload in verbose mode")
     func plain() throws {
         func print(_ payload: String, isVerbose: Bool, hasLineEnd: Bool = true) throws -> String {
             var printer = MessagePrinter(format: nil, isVerbose: isVerbose, hasLineEnd: hasLineEnd)

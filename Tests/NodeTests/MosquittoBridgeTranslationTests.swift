@@ -85,13 +85,16 @@ struct MosquittoBridgeTranslationTests {
         ("# out 1 \"\" site/", BridgeRule("#", as: "site/#")),
     ]
 
-    @Test("the prefixes in a mosquitto topic line are joined to its pattern without a separator", arguments: topics)
+    @Test(
+        "a mosquitto bridge's topic line is translated to a rule, with each prefix joined directly to the pattern",
+        arguments: topics
+    )
     func topic(line: String, expected: BridgeRule) throws {
         let bridge = try self.bridge(Self.start + "topic " + line)
         #expect(bridge.outgoing + bridge.incoming + bridge.both == [expected])
     }
 
-    @Test("mosquitto topic lines with a prefix are translated in order, before the lines without one")
+    @Test("in a translated mosquitto bridge, rules with a topic prefix keep their order and precede the other rules")
     func order() throws {
         let bridge = try self.bridge(Self.start + "topic # out 1\ntopic a both 1 \"\" x/\ntopic + out 1 \"\" y/")
         #expect(bridge.outgoing == [BridgeRule("a", as: "x/a"), BridgeRule("+", as: "y/+"), "#"])
@@ -109,7 +112,7 @@ struct MosquittoBridgeTranslationTests {
     }
 
     @Test(
-        "an unsupported mosquitto bridge is translated to a YAML comment without its secrets",
+        "an unsupported mosquitto bridge is commented out in the translated YAML, and its secrets are omitted",
         arguments: [
             "bridge_psk hunter2", "bridge_capath /ca\nbridge_insecure true", "start_type lazy", "start_type once",
             "bridge_protocol_version 6", "address u:hunter2@hq:1883",

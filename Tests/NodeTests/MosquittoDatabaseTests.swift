@@ -245,7 +245,7 @@ struct MosquittoDatabaseTests {
         #expect(accepted > 100 && accepted < 1_400)
     }
 
-    @Test("a mutated or truncated import batch is either refused or is unchanged by another encoding and decoding")
+    @Test("a corrupt import batch is either refused or decodes to a batch that can be encoded and decoded unchanged")
     func fuzzesBatch() throws {
         let valid: ImportBatch = try self.batch(of: self.sample("2.1.2"))
         let original: [UInt8] = Array(try self.encode(valid.retained, valid.sessions).readableBytesView)

@@ -13,7 +13,7 @@ struct ProcessArgumentsTests {
         #expect(ProcessArguments.choose(runtime: ["node"], kernel: ["node"]) == ["node"])
     }
 
-    @Test("command-line arguments come from the kernel if the Swift runtime reports none, or environment variables")
+    @Test("the kernel's command line is used if the Swift runtime's arguments are empty or are environment variables")
     func moved() {
         #expect(ProcessArguments.choose(runtime: [], kernel: Self.given) == Self.given)
         #expect(ProcessArguments.choose(runtime: ["HOME=/root", "LANG=C"], kernel: Self.given) == Self.given)
@@ -30,7 +30,7 @@ struct ProcessArgumentsTests {
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: ["a title"]) == nil)
     }
 
-    @Test("splitting the kernel's command line handles arguments that are empty, very long or invalid UTF-8")
+    @Test("the kernel's command line is split correctly even if arguments are empty, very long or invalid UTF-8")
     func words() {
         #expect(ProcessArguments.words([]).isEmpty)
         #expect(ProcessArguments.words(Array("node\0".utf8)) == ["node"])

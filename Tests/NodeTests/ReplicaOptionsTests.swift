@@ -99,7 +99,7 @@ struct ReplicaOptionsTests {
         }
     }
 
-    @Test("--zone and --without-replica are refused without replication, as is --replicas without gossip or links")
+    @Test("replication settings are refused if they would have no effect, or if gossip or cluster links are off")
     func conflicts() throws {
         #expect(try Self.problems("--replicas", "1") == [])
         #expect(try Self.problems("--replicas", "0", "--zone", "a", "--without-replica", "degrade") == [])

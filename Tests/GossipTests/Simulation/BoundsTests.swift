@@ -57,7 +57,7 @@ struct BoundsTests {
     }
 
     @Test(
-        "an update reaches every node in the number of rounds that the epidemic model predicts",
+        "a gossip update reaches every node within the time that the epidemic model predicts",
         arguments: [10, 17, 50, 200]
     )
     func dissemination(size: Int) {

@@ -44,7 +44,7 @@ struct FaultTests {
     }
 
     @Test(
-        "a node that can receive but not send is the only one declared dead, and returns when it can send",
+        "if a node can receive but not send, its peers declare only that node dead, and it rejoins once it can send",
         arguments: TestEnvironment.scaled([3, 8], full: [3, 8, 30])
     )
     func mute(size: Int) {
@@ -215,7 +215,7 @@ struct FaultTests {
     }
 
     @Test(
-        "a node that missed a member's graceful leave learns of the leave as soon as it suspects that member",
+        "a node that missed a member's graceful leave learns of it as soon as it suspects that the member has failed",
         arguments: [20, 33]
     )
     func missedLeave(size: Int) {

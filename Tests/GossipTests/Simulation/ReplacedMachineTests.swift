@@ -78,7 +78,7 @@ struct ReplacedMachineTests {
     }
 
     @Test(
-        "if an old machine returns while its replacement is stalled, only the one that peers list keeps running",
+        "if a replaced machine returns while its replacement is stalled, only one keeps running, and peers list it",
         arguments: 1...3 as ClosedRange<UInt64>,
         [4, 15] as [Int64]
     )

@@ -41,7 +41,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "when a cluster's first node restarts without seeds, its peers find it before it starts serving clients",
+        "if a cluster's first node restarts without seeds, its peers find it before it stops waiting for them",
         arguments: [2, 3, 5, 20],
         Exit.allCases
     )
@@ -71,7 +71,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("each node is found again in a rolling restart without seeds")
+    @Test("in a rolling restart without seeds, each restarted node is found by its peers")
     func oneAfterTheOther() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -85,7 +85,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("a node that restarts at a new address rejoins through its remembered members, however long it was down")
+    @Test("a node that restarts at a new address rejoins through its remembered members, even after a long downtime")
     func elsewhere() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -108,7 +108,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "nodes that start together converge if they remember each other or have each other as seeds",
+        "nodes that start at the same time form one cluster if they know each other as seeds or remembered members",
         arguments: [false, true]
     )
     func together(areSeeds: Bool) {
@@ -130,7 +130,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("a node does not join a differently named node that now has the address of a remembered member")
+    @Test("if a remembered member's address now belongs to a node with another name, a starting node does not join it")
     func outsiders() {
         let simulation = Simulation(seed: 1)
         simulation.settledCluster(2)
@@ -166,7 +166,7 @@ struct ReturnTests {
         #expect(node.core.departedMembers.all.isEmpty)
     }
 
-    @Test("a member that never comes back is forgotten: after an hour if it has left, else after a week")
+    @Test("an absent member is forgotten after an hour if it left gracefully, and after a week if it failed")
     func forgotten() {
         for (going, hours) in [(Exit.leaves, 1), (.isKilled, 7 * 24)] as [(Exit, Int64)] {
             let simulation = Simulation(seed: 1)

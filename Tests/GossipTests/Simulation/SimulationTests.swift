@@ -10,7 +10,11 @@ struct SimulationTests {
     private static let seeds = Seeds.first(8)
     private static let sizes = TestEnvironment.scaled([2, 3, 8], full: [2, 3, 4, 5, 8, 12, 16])
 
-    @Test("joining nodes converge, even with lost and duplicated packets", arguments: sizes, [0.0, 0.1, 0.25])
+    @Test(
+        "joining nodes come to agree on the membership, even if packets are lost and duplicated",
+        arguments: sizes,
+        [0.0, 0.1, 0.25]
+    )
     func join(size: Int, loss: Double) {
         for seed in Self.seeds.prefix(3) {
             let simulation = Simulation(seed: seed)
@@ -41,7 +45,7 @@ struct SimulationTests {
         print("measured: detection, \(size) nodes: p50 \(times[times.count / 2]) ms, most \(times.last ?? 0) ms")
     }
 
-    @Test("two hosts that vanish together are declared dead by the third within three seconds")
+    @Test("if two of three hosts crash at the same time, the third declares both dead within three seconds")
     func twoCrashes() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -113,7 +117,7 @@ struct SimulationTests {
     }
 
     @Test(
-        "the halves of a partitioned cluster merge again",
+        "when a network partition ends, the two halves of the cluster merge within ten seconds",
         arguments: TestEnvironment.scaled([2, 5], full: [2, 3, 5, 16]),
         [20, 60]
     )
@@ -191,7 +195,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("of two live nodes with the same name, the later one is refused and the first stays")
+    @Test("if a node joins with the name of a live member, it is refused and the member stays in the cluster")
     func conflict() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -206,7 +210,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a cluster of fifty, gossiping to a few nodes at a time, converges and detects a death")
+    @Test("a cluster of 50 nodes forms, and every node detects a member's crash within eight seconds")
     func large() {
         let simulation = Simulation(seed: 7)
         #expect(simulation.startCluster(50))

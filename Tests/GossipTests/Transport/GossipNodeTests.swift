@@ -27,7 +27,7 @@ struct GossipNodeTests {
         return nodes
     }
 
-    @Test("three nodes join and see each other's tags")
+    @Test("three gossip nodes form a cluster, and a member's tags and address are visible to its peer")
     func join() async throws {
         let nodes = try await self.startCluster(3)
         let member = try #require(await nodes[1].member("n3"))
@@ -47,7 +47,7 @@ struct GossipNodeTests {
         for node in nodes[0...1] { await node.node.shutdown() }
     }
 
-    @Test("a node that leaves is seen as left, not as failed")
+    @Test("when a node leaves gracefully, its peers report that it has left, not that it has failed")
     func leave() async throws {
         let nodes = try await self.startCluster(3)
         await nodes[2].node.leave()
@@ -72,7 +72,7 @@ struct GossipNodeTests {
         for node in nodes[0...1] { await node.node.shutdown() }
     }
 
-    @Test("a live node that is falsely reported as proven dead becomes alive again on every node")
+    @Test("a live node that is wrongly declared dead is soon listed as alive again by every node")
     func refute() async throws {
         let nodes = try await self.startCluster(3)
         nodes[0].node.confirmDead(name: "n3", bootEpoch: nil)
@@ -81,7 +81,7 @@ struct GossipNodeTests {
         for node in nodes { await node.node.shutdown() }
     }
 
-    @Test("a node that restarts at another address replaces its old member entry without being declared dead")
+    @Test("when a node restarts at another address, its peers replace its old member entry and list the new address")
     func restart() async throws {
         let nodes = try await self.startCluster(3, profile: .wan)
         await nodes[2].node.shutdown()

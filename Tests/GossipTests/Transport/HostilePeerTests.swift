@@ -90,7 +90,7 @@ struct HostilePeerTests {
         await node.node.shutdown()
     }
 
-    @Test("a flood of false deaths and suspicions leaves every node alive")
+    @Test("after a flood of forged gossip that reports members as dead or suspect, all members are listed as alive")
     func falseDeath() async throws {
         var nodes: [TestNode] = []
         for index in 1...3 {

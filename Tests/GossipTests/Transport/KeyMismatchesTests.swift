@@ -11,7 +11,7 @@ struct KeyMismatchesTests {
         try #require(NodeAddress(literal: host, port: 7_946))
     }
 
-    @Test("a member blames its own cluster key if two nodes have another key, but not if one dual-stack node does")
+    @Test("a member assumes that its cluster key is wrong if two nodes have another key, but not if only one does")
     func majority() throws {
         var mismatches = KeyMismatches(now: self.start)
         mismatches.onMismatchedResponse(from: try self.address("10.0.0.1"), now: self.start)
@@ -22,7 +22,7 @@ struct KeyMismatchesTests {
         #expect(!mismatches.isRejected(hasJoined: true, now: self.start + TimeAmount.minutes(2)))
     }
 
-    @Test("if a late-starting seed has another cluster key, a new node blames its own key unless the seed contacts it")
+    @Test("if a seed starts late with another cluster key, a new node assumes its own is wrong until the seed connects")
     func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)

@@ -125,7 +125,7 @@ struct OwnAddressTests {
     }
 
     @Test(
-        "a seed that resolves to loopback makes a node advertise loopback only if given as localhost or a loopback IP"
+        "a seed host name other than localhost that resolves to loopback does not make a node advertise loopback"
     )
     func ownName() {
         let isTaken = { (host: String, address: String) in

@@ -17,7 +17,7 @@ struct SecureClusterTests {
         return ring
     }
 
-    @Test("encrypted and labelled nodes form a cluster over UDP and TCP, and detect a death")
+    @Test("nodes with the same gossip key and label form a cluster and detect a member's failure")
     func cluster() async throws {
         var nodes: [TestNode] = []
         for index in 1...3 {
@@ -77,7 +77,9 @@ struct SecureClusterTests {
         await inside.node.shutdown()
     }
 
-    @Test("a datagram without the key is dropped and counted, and gets no response")
+    @Test(
+        "a gossip datagram with no key, the wrong key or the wrong label is dropped and counted, and gets no response"
+    )
     func datagram() async throws {
         let node = try await TestNode.start("in", bind: "127.0.2.21", keyRing: try Self.ring(1))
         let responded = Flag()
@@ -149,7 +151,7 @@ struct SecureClusterTests {
         #expect(throws: GossipError.closed) { try secure.node.setKeyRing(Self.ring(1)) }
     }
 
-    @Test("a gossip label over 255 bytes is rejected, as is a packet size limit that leaves no room for encryption")
+    @Test("a gossip configuration is rejected if its label is too long or its packets have no room for encryption")
     func limits() async throws {
         let label = String(repeating: "x", count: 256)
         await #expect(throws: GossipError.invalidLabel(label)) { _ = try await TestNode.start("n", label: label) }

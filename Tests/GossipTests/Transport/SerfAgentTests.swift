@@ -60,7 +60,7 @@ struct SerfAgentTests {
         await first.node.shutdown()
     }
 
-    @Test("Dunlin nodes join an agent, and each side detects the other's death")
+    @Test("Dunlin nodes join a Serf agent, and each side detects when the other fails")
     func deaths() async throws {
         let agent = try SerfAgent(name: "s2", host: "127.0.1.20", tags: [:])
         defer { agent.kill() }

@@ -90,7 +90,7 @@ struct FuzzTests {
         #expect(core.members.count <= core.settings.membersMax + 1)
     }
 
-    @Test("a gossip packet that decompresses too far or nests too deeply is refused")
+    @Test("a gossip packet is refused if it exceeds the limit on decompressed size or on nesting depth")
     func bomb() throws {
         // A run of one byte is LZW's best case, in which 4 KiB of codes expand to megabytes.
         let bomb = Self.compressedRun(codes: 3_800)
@@ -131,7 +131,7 @@ struct FuzzTests {
     }
 
     @Test(
-        "a compound message with up to 127 parts, the most that Debian's memberlist accepts, round-trips",
+        "a compound gossip message with up to 127 parts is encoded and decoded without losing a part",
         arguments: [1, 2, 126, 127]
     )
     func parts(count: Int) throws {

@@ -53,7 +53,7 @@ struct KeyRingTests {
         #expect(both.open(KeyRing(other).seal(content, additional: [], nonce: nonce)[...], additional: []) == nil)
     }
 
-    @Test("a key file has one key per line or a JSON array, with the primary key first")
+    @Test("a key file is parsed in order, whether it has one key per line or a JSON array of keys")
     func text() throws {
         let keys = [try Self.key(1), try Self.key(2, count: 24), try Self.key(3, count: 16)]
         let texts = keys.map(\.base64)
@@ -64,7 +64,7 @@ struct KeyRingTests {
     }
 
     @Test(
-        "an error in a key file gives its position but not its content",
+        "an invalid key file is refused with an error that does not reveal the file's content",
         arguments: [
             ("", .noKeys), ("# nothing\n", .noKeys), ("[]", .noKeys), ("# x\nsecret\n", .invalidLine(2)),
             ("AAAA", .invalidLine(1)), ("AAECAwQFBgcICQoLDA0ODw== AAECAwQFBgcICQoLDA0ODw==", .invalidLine(1)),

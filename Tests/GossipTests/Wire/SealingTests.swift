@@ -103,7 +103,7 @@ struct SealingTests {
         if content.count >= 16 { #expect(opened(content.dropLast(2) + [2, 2]) == content.dropLast(2)) }
     }
 
-    @Test("gossip content of any length survives encryption and decryption, and no two packets are alike")
+    @Test("gossip content of any length is unchanged after encryption and decryption")
     func roundTrip() throws {
         var generator = SeededGenerator(seed: 4)
         var seen: Set<[UInt8]> = []

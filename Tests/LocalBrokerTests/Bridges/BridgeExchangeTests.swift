@@ -43,7 +43,7 @@ struct BridgeExchangeTests {
         #expect(self.exchanges(state, window: 20).packetIDs == [1, 2])
     }
 
-    @Test("a bridge's possibly sent packet identifiers include those only in storage, even if they wrap or have a gap")
+    @Test("a bridge assumes that QoS 2 messages kept only in storage may have been sent, even if their packet IDs wrap")
     func tail() {
         var state = SessionState()
         state.queue.lastPacketID = 65_533
@@ -54,7 +54,7 @@ struct BridgeExchangeTests {
     }
 
     @Test(
-        "after a failover, a bridge finds the packet identifiers it may have sent in a queue that is only in storage",
+        "after a failover, a bridge assumes that QoS 2 messages may have been sent even if none is loaded in memory",
         arguments: [false, true]
     )
     func unreadQueue(isPaged: Bool) {
@@ -89,7 +89,9 @@ struct BridgeExchangeTests {
         }
     }
 
-    @Test("stored records of PUBRELs that a bridge must still send are restored, unless invalid or without a session")
+    @Test(
+        "a bridge's pending PUBRELs are restored from storage, except for invalid records and those without a session"
+    )
     func storedReleases() {
         var stored = StoredReleases()
         for name in ["pubrel/1/5", "pubrel/1/0", "pubrel/2/5", "pubrel/3/5"] {

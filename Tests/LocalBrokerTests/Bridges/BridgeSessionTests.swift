@@ -49,7 +49,7 @@ struct BridgeSessionTests {
 
     private func texts(_ numbers: Range<Int>) -> [String] { numbers.map { "\($0)" } }
 
-    @Test("a bridge that is not forwarding queues QoS 0 messages at a higher QoS, and keeps them across a restart")
+    @Test("while a bridge is not forwarding, QoS 0 messages are queued for it and survive a restart")
     func upgrade() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         try await TestBroker.run(configuration) { test in
@@ -230,7 +230,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a bridge stores retained QoS 0 messages while it is not forwarding, and can resend them on request")
+    @Test("retained QoS 0 messages queued for a bridge survive a restart, and can be sent again on request")
     func retained() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
         try await TestBroker.run(configuration) { test in
@@ -320,7 +320,7 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("after a bridge's QoS 2 receipts are cleared, a packet identifier can be reused without a PUBREL")
+    @Test("after a bridge forgets its incoming QoS 2 packet identifiers, a message that reuses one is delivered as new")
     func clearReceipts() async throws {
         try await TestBroker.run(self.configuration(storage: MemoryStorage())) { test in
             let subscriber = try await test.connect("s")

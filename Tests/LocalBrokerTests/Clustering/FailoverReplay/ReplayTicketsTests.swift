@@ -35,7 +35,7 @@ struct ReplayTicketsTests {
     }
 
     @Test(
-        "a peer's failover replay ticket has its times converted to this node's clock, and expires after its lifetime"
+        "a failover replay ticket from a peer is converted to the local clock, and expires after its lifetime"
     )
     mutating func clocks() {
         var stopped = self.subscriber(1)

@@ -27,7 +27,7 @@ extension CutoverTests {
         return payloads
     }
 
-    @Test("after a session migrates, the old node queues for it only the messages that precede a lagging peer's marker")
+    @Test("after a migration, the source keeps queuing a lagging peer's messages until that peer's marker arrives")
     func leavesWithResidual() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -219,7 +219,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("a malformed residual backlog is refused")
+    @Test("a lagging peer's backlog for a migrated session is refused if it is malformed")
     func malformedResidual() async throws {
         try await TestBroker.run { broker in
             for bytes in [ByteBuffer(), ByteBuffer(integer: UInt32(1)), ByteBuffer(bytes: [0, 0, 0, 0, 0])] {

@@ -37,7 +37,7 @@ struct SessionQueueTests {
     }
 
     @Test(
-        "a stored queue stops checking for packet identifier collisions once those in flight are consecutive again"
+        "a session queue stops checking for packet identifier collisions once its in-flight identifiers have no gaps"
     )
     func closedGap() {
         var queue = self.queue((1...8).map(String.init))
@@ -271,7 +271,7 @@ struct SessionQueueTests {
         #expect(queue.unfinishedCount == 2)
     }
 
-    @Test("a message that cannot be retransmitted is removed from the queue, and the next one is sent")
+    @Test("a message that cannot be retransmitted is removed from the queue, and the next message is retransmitted")
     func unsendable() {
         var queue = self.queue(["1", "2"])
         _ = self.send(&queue)
@@ -290,7 +290,7 @@ struct SessionQueueTests {
         #expect(self.send(&queue).map(\.payload) == ["2"])
     }
 
-    @Test("a session queue stops sending after 1,024 messages while its oldest message is unacknowledged")
+    @Test("while its oldest message is unacknowledged, a session queue stops sending after 1,024 messages")
     func stuckHead() {
         var queue = self.queue((0..<5000).map { "\($0)" })
         _ = self.send(&queue, window: 10)
@@ -307,7 +307,7 @@ struct SessionQueueTests {
         #expect(self.send(&queue, window: 10).isEmpty == false)
     }
 
-    @Test("packet identifiers wrap from 65535 to 1 and stay unique among messages in flight")
+    @Test("a session queue's packet identifiers wrap around from 65535 to 1")
     func wrap() {
         var queue = SessionQueue()
         var last: UInt16 = 0

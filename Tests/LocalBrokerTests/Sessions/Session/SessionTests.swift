@@ -123,7 +123,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a takeover disconnects the old connection with 0x8E, and the session continues on the new one")
+    @Test("a takeover closes the old connection with reason 0x8E, and the session continues on the new connection")
     func takeover() async throws {
         try await TestBroker.run { broker in
             let first = try await broker.connect("a", isPersistent: true)
@@ -138,7 +138,10 @@ struct SessionTests {
         }
     }
 
-    @Test("of many concurrent connections with one client ID, exactly one remains", arguments: [false, true])
+    @Test(
+        "if many clients connect at once with the same client ID, exactly one stays connected",
+        arguments: [false, true]
+    )
     func manyAtOnce(isPersistent: Bool) async throws {
         try await TestBroker.run { broker in
             let clients = try await withThrowingTaskGroup(of: TestClient.self) { group in
@@ -174,7 +177,7 @@ struct SessionTests {
         }
     }
 
-    @Test("messages are not lost, duplicated or reordered while a session changes shards")
+    @Test("while a session changes shards, messages arrive in order, none is lost, and any repeat has the DUP flag")
     func moving() async throws {
         try await TestBroker.run { broker in
             var client = try await broker.connect("a", .v311, isPersistent: true)

@@ -151,7 +151,7 @@ struct SessionTimeTests {
 
     // MARK: Connections
 
-    @Test("a connection that sends no CONNECT is closed after the full connect timeout, whenever it was opened")
+    @Test("a connection that sends no CONNECT is closed when the connect timeout expires, and no earlier")
     func connect() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test { $0.connectTimeoutSeconds = 1 }, shardCount: 1)
@@ -162,7 +162,7 @@ struct SessionTimeTests {
     }
 
     @Test(
-        "a client is disconnected 1.5 keep-alive intervals after its last packet, regardless of when it was sent",
+        "a silent client is disconnected 1.5 keep-alive intervals after its last packet, and no earlier",
         arguments: [1, 3, 60] as [UInt16]
     )
     func silence(keepAlive: UInt16) throws {

@@ -134,7 +134,7 @@ struct StoredSessionTests {
         #expect(try await storage.all(.subscriptions).isEmpty)
     }
 
-    @Test("the session expiry keeps running while the broker is stopped")
+    @Test("the time during which the broker is stopped counts towards a session's expiry")
     func expiry() async throws {
         let storage = MemoryStorage()
         let now = BrokerShared.wallClock()
@@ -260,7 +260,7 @@ struct StoredSessionTests {
     }
 
     @Test(
-        "a CONNACK without Session Present waits until the old session is deleted from storage",
+        "when a client's old session is discarded, CONNACK is sent only after that session is deleted from storage",
         arguments: [End.cleanStart, .expiryZero]
     )
     func cleanStart(end: End) async throws {

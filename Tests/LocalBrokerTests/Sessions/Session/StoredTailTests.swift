@@ -129,7 +129,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a QoS 2 message that got PUBREC is not resent after a restart, even if it is only in storage")
+    @Test("after a restart, a QoS 2 message is not resent if the client sent PUBREC, even if it is only in storage")
     func received() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -153,7 +153,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a queue keeps more messages in memory while its client is connected, and fewer after it disconnects")
+    @Test("a queue keeps more of its messages in memory while its client is connected than while it is offline")
     func connected() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage) { $0.queueMemoryBytes = 64 }) { broker async throws in
@@ -315,7 +315,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("share group messages that are only in storage go to another member when their session ends")
+    @Test("when a share group member's session ends, even its messages that are only in storage go to another member")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

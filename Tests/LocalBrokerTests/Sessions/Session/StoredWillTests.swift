@@ -47,7 +47,10 @@ struct StoredWillTests {
         return left
     }
 
-    @Test("a stored will is published once after a crash", arguments: [false, true])
+    @Test(
+        "after a broker crash, the will of a client that was connected is published exactly once",
+        arguments: [false, true]
+    )
     func publishedOnce(isPersistent: Bool) async throws {
         let storage = try await self.killed(isPersistent: isPersistent)
         for start in 0..<2 {
@@ -96,7 +99,7 @@ struct StoredWillTests {
         .sorted()
     }
 
-    @Test("a will's delay continues across restarts, and the will is published when it ends")
+    @Test("a will's delay keeps running across restarts, and the will is published when the delay has passed")
     func delay() async throws {
         let storage = try await self.killed(isPersistent: true, delay: 1000)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -116,7 +119,7 @@ struct StoredWillTests {
         }
     }
 
-    @Test("a stored will is discarded if its client reconnects within the delay")
+    @Test("after a broker crash, a delayed will is discarded if its client reconnects within the delay")
     func clientBack() async throws {
         let storage = try await self.killed(isPersistent: true, delay: 1000)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

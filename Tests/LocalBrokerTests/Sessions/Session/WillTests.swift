@@ -85,7 +85,7 @@ struct WillTests {
         }
     }
 
-    @Test("a delayed will is published early if its session expires, ends with the connection or is discarded")
+    @Test("a delayed will is published early if its session ends before the delay has passed")
     func sessionEnd() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -102,7 +102,7 @@ struct WillTests {
         }
     }
 
-    @Test("a takeover publishes the will unless it is delayed and the session continues")
+    @Test("a takeover publishes the old connection's will, unless the will is delayed and the session continues")
     func takeover() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)

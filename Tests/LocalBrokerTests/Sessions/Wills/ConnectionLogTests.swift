@@ -52,7 +52,7 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 23)
     }
 
-    @Test("a node rejects a will that a peer publishes for a still connected client, but publishes the real will later")
+    @Test("a node rejects a will that a peer publishes for a client that is still connected, but accepts the real will")
     func refutes() throws {
         let registry = WillRegistry()
         let open = self.connection(1, 10)
@@ -72,7 +72,7 @@ struct ConnectionLogTests {
         #expect(registry.admit(registry.close(open, lastReadSeconds: 0), isOwn: true, nowSeconds: 0))
     }
 
-    @Test("a connection gets a higher epoch if it is still active after a peer reports a newer one for the same client")
+    @Test("a connection that stays active after a peer reports that its client has reconnected gets a higher epoch")
     func renewal() {
         let registry = WillRegistry()
         let own = self.connection(1, 10)
@@ -87,7 +87,9 @@ struct ConnectionLogTests {
         #expect(registry.contestedClients.isEmpty)
     }
 
-    @Test("a queue merge drops a will if its client has reconnected, but not if a peer only presumed the client gone")
+    @Test(
+        "merging queues drops a will if its client has reconnected, but not merely because a peer published that will"
+    )
     func presumedElsewhere() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let shard = broker.shards[0]
@@ -116,7 +118,7 @@ struct ConnectionLogTests {
         #expect(current?.mergeEpoch == 9)
     }
 
-    @Test("each connection's will has its own ledger key, which is the same if a peer only presumed the client gone")
+    @Test("wills of different connections have different ledger keys, and a will keeps its key if a peer publishes it")
     func ledgerKeys() {
         let connections = [self.connection(1, 1), self.connection(1, 1), self.connection(1, 2), self.connection(2, 1)]
         var ids = connections.map { MessageID(willOf: $0) }

@@ -23,7 +23,7 @@ struct WillOrderingTests {
         _ = records.withUnsafeReadableBytes { peer.broker.publishFromPeer(peer.slot, $0, stored: {}) }
     }
 
-    @Test("if the wills of a client's old and latest connections arrive, an in-process subscriber gets only the latest")
+    @Test("an in-process subscriber gets the will of a client's latest connection, but not that of an older connection")
     func inProcess() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -61,7 +61,7 @@ struct WillOrderingTests {
         }
     }
 
-    @Test("a retained will replaces the topic's current value, and is itself replaced by a later value from a peer")
+    @Test("a retained will replaces a topic's retained message, and is in turn replaced by a later message from a peer")
     func stamps() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -153,7 +153,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a retained message or deletion wins against an earlier connection's will that has a higher timestamp",
+        "the will of a client's earlier connection does not replace a retained message sent on its new connection",
         arguments: ["online", ""],
         [false, true]
     )
