@@ -100,7 +100,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a client whose connection breaks at any byte delivers QoS 1 at least once and QoS 2 once, in order")
+    @Test("wherever a client's connection breaks, QoS 1 messages arrive at least once and QoS 2 exactly once, in order")
     func breaks() throws {
         var complete = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
         let count = try complete.run()

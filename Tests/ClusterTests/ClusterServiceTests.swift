@@ -135,7 +135,7 @@ struct ClusterServiceTests {
         for node in [a, b, c] { await node.stop() }
     }
 
-    @Test("a share group that spans nodes gets each message once, even when one of those nodes dies")
+    @Test("a share group that spans nodes gets each message once, and misses none that is published after a node dies")
     func shareGroup() async throws {
         let a = try await TestNode.start("a")
         let b = try await TestNode.start("b", seed: a)
@@ -247,7 +247,7 @@ struct ClusterServiceTests {
     }
 
     @Test(
-        "a node gives up early on its first sync with the cluster only if it has no peer",
+        "a node stops waiting for its first sync before the timeout if it has no peer, but completes it if it has one",
         .timeLimit(.minutes(5))
     )
     func alone() async throws {
@@ -289,7 +289,7 @@ struct ClusterServiceTests {
         for node in [a, b] { await node.stop() }
     }
 
-    @Test("a killed node is detected at once, and regains subscriptions and retained messages after a restart")
+    @Test("peers detect a killed node by its link, and after a restart it gets their routes and retained messages")
     func restart() async throws {
         // Gossip would take hours to notice the failure, so only the link can detect it.
         var profile = GossipProfile.lan

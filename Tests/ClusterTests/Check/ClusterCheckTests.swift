@@ -81,7 +81,7 @@ struct ClusterCheckTests {
         #expect(check.findings == [.table(of: "a", at: "b", replica: old, own: Self.table(of: "a"))])
     }
 
-    @Test("a cluster check accepts a copy of a changing subscription table if the owner later reports that version")
+    @Test("a cluster check accepts a peer's copy of a subscription table once the original is reported at that version")
     func busyTable() {
         // In the first round, the table replicas are newer than the table that node a reports. In the second round,
         // node a also lists the state that those replicas had.
@@ -193,7 +193,7 @@ struct ClusterCheckTests {
         return self.check(reports)
     }
 
-    @Test("a cluster check reports the node whose clock is far from the other two, even if that node runs the check")
+    @Test("in a cluster of three, a check reports the node whose clock is far off, even if that node runs the check")
     func clocks() {
         let day: UInt64 = 86_400
         #expect(Self.check(clocks: ["a": day, "b": day + 60, "c": day - 60]).findings == [])
@@ -215,7 +215,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports, Self.reports()).findings == [])
     }
 
-    @Test("if the clocks of only two nodes differ, a cluster check reports the peer's clock")
+    @Test("if only two nodes respond to a cluster check and their clocks differ, the peer's clock is reported as wrong")
     func twoClocks() {
         var reports = Self.reports()
         reports["b"]?.wallMilliseconds = 61_000

@@ -78,7 +78,7 @@ struct LinkCheckTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("a cluster check reports an unlinked member, and does not wait for an unresponsive one")
+    @Test("a cluster check reports a member that refuses connections, and a member that does not respond in time")
     func noResponse() async throws {
         let nodes = try await self.cluster(["a", "b"])
         // Nothing listens at this address once the node has stopped.

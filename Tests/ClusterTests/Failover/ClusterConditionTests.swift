@@ -7,7 +7,7 @@ import Testing
 struct ClusterConditionTests {
     private let start = NIODeadline.uptimeNanoseconds(1)
 
-    @Test("a missing replica makes the cluster unhealthy only if a replica was in sync before")
+    @Test("a node without an in-sync replica considers the cluster unhealthy only if it had one before")
     func replication() {
         var core = FailoverCore()
         var health: [Bool] = []
@@ -40,7 +40,7 @@ struct ClusterConditionTests {
         #expect(!witness.retainsHistory)
     }
 
-    @Test("a node tells peers that a member is absent only after a peer has reported it, not on its own presumption")
+    @Test("a node that only presumes a member to be absent does not tell its peers until a peer confirms the absence")
     func presumed() {
         var core = FailoverCore()
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)

@@ -30,7 +30,7 @@ struct DiskFaultPolicyTests {
         #expect(self.actions(checks: 1_000, hasReplica: false) == [4: .refuseReplicas(reason: "error")])
     }
 
-    @Test("after a long pause, a node with a failing disk does not stop at once, but first refuses to host replicas")
+    @Test("a node that notices a disk failure ten minutes late refuses to host replicas for a while before it stops")
     func suspended() {
         #expect(
             self.actions(checks: 10, start: .seconds(600), hasReplica: true)
@@ -38,7 +38,7 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a node hosts replicas again once its disk recovers, and repairs corrupt storage even if it has no replica")
+    @Test("a node hosts replicas again once its disk recovers, and repairs corrupt storage even without a replica node")
     func recovery() {
         var policy = DiskFaultPolicy()
         _ = policy.onCheck(.failing(reason: "error", duration: .seconds(5)), hasInSyncReplica: true)

@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("of two promoted replicas the newer wins, but with several replica nodes, proof of death takes precedence")
+    @Test("the newer of two promoted replicas wins, unless there are several replica nodes and one has proof of death")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {
@@ -85,7 +85,9 @@ struct EarlyAdoptionTests {
         #expect(core.isHealthy(at: self.at(.hours(24))))
     }
 
-    @Test("out-of-sync links delay the cluster's return to health after a fault, but do not make it unhealthy again")
+    @Test(
+        "after a fault, out-of-sync links delay the cluster's return to health, but have no effect once it is healthy"
+    )
     func disturbance() {
         var core = FailoverCore()
         core.onDisturbance(now: self.at(.zero))
@@ -98,7 +100,7 @@ struct EarlyAdoptionTests {
     // MARK: PromotionCore
 
     @Test(
-        "a replica node adopts an unreachable primary's sessions once, shortly after promoting the replica",
+        "shortly after promoting an unreachable primary's replica, a node adopts its sessions exactly once",
         arguments: [false, true],
         [false, true]
     )

@@ -9,7 +9,7 @@ struct MemberRecordsTests {
     private func process(_ epoch: UInt64) -> NodeID { NodeID(name: "b", epoch: epoch) }
 
     @Test(
-        "a member that restarts with another data directory does not count as recovered by its earlier failover",
+        "if a member restarts with another data directory, its earlier failover record does not apply to the new run",
         arguments: [50, 200] as [UInt64]
     )
     func order(epoch: UInt64) {
@@ -41,7 +41,7 @@ struct MemberRecordsTests {
         #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 
-    @Test("a node that learns that a member was forgotten refuses that member's data directory after a restart")
+    @Test("once a node learns that a member was forgotten, that member cannot restart with the same data directory")
     func forgetting() {
         var records = MemberRecords()
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)

@@ -14,7 +14,7 @@ struct MemberRegisterTests {
     }
 
     @Test(
-        "a forgotten member that rejoins, even with a lower boot epoch, is not forgotten again by merging old records"
+        "after a forgotten member rejoins, merging an outdated member register does not mark it as forgotten again"
     )
     func merging() {
         var forgotten = Self.register("a")
@@ -28,7 +28,7 @@ struct MemberRegisterTests {
         #expect(stale == returned && stale.entries["a"]?.isForgotten == false)
     }
 
-    @Test("a member counts as replaced by a new node only once its sessions are recovered")
+    @Test("an absent member is listed as replaced by a new node only after the member's sessions have been recovered")
     func replacement() {
         var register = Self.register("a")
         register.onReplaced("a", by: "b")
@@ -37,7 +37,7 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
-    @Test("a member that left gracefully is flagged when its replacement leaves too, but a failed member is not")
+    @Test("if a member and then its replacement leave gracefully, the member is listed as having lost its replacement")
     func lostReplacement() {
         var register = Self.register("left", "failed", "second", "third")
         register.onLeft("left")
@@ -69,7 +69,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a new node counts as the replacement for a member that fails later only if it joined three or more members")
+    @Test("a member that fails after a new node joins counts as replaced by it only if three or more were running")
     func laterFailure() {
         func choice(
             peers: Set<String>,

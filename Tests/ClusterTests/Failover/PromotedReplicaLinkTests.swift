@@ -58,7 +58,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a returning primary gets the messages that were sent to its promoted replica once, and all later messages")
+    @Test("a returning primary gets each message exactly once, including those that were sent to its promoted replica")
     func returns() async throws {
         let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
@@ -74,7 +74,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "when a promotion ends, the promoted replica is dismissed as a peer unless it completed the failover",
+        "session migration is told that a promoted replica was dismissed only if it ended before finishing failover",
         arguments: [true, false]
     )
     func hostHearsFirst(isDone: Bool) async throws {
@@ -145,7 +145,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "an unreachable promoted replica counts as lost once a newer one replaces it, even if the primary restarted"
+        "a node stops waiting for an unreachable promoted replica once a newer replica of its primary is promoted"
     )
     func replacedWhileAbsent() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
@@ -249,7 +249,7 @@ struct PromotedReplicaLinkTests {
         try await nodes.stop()
     }
 
-    @Test("a restarted node that asks whether it was failed over also waits for members that only its peers know")
+    @Test("to learn whether it was failed over, a restarted node also waits for members that only its peers know")
     func unknownMember() async throws {
         let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
         try await a.run { _, hub in hub.failover.replicaCount = { _ in 1 } }
@@ -278,7 +278,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "a restarted primary refuses a peer unaware of its failover for 0.5 s, or 5 s while its replica is promoted",
+        "a restarted primary refuses peers unaware of its failover for 0.5 s, or for 5 s if its replica is promoted",
         arguments: [true, false]
     )
     func refusesUninformedPrimary(isPromoted: Bool) {

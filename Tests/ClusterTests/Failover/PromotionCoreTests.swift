@@ -24,7 +24,7 @@ struct PromotionCoreTests {
         #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
 
-    @Test("a dead primary's replica that may be outdated is promoted only after 2 s, or when a client connects")
+    @Test("if a dead primary's replica may be outdated, it is promoted only after 2 s or when a client connects")
     func doubt() {
         for comes in [true, false] {
             var core = self.core()

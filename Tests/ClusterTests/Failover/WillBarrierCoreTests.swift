@@ -22,7 +22,7 @@ struct WillBarrierCoreTests {
         for peer in peers { #expect(self.core.onResponse(number, wasLagging: wasLaggingPeer, from: peer) == true) }
     }
 
-    @Test("a will barrier is sent once the peers have the wills, and passes when all of them have responded")
+    @Test("a promoted replica sends its will barrier once the peers have its wills, and waits until all have responded")
     mutating func sendsRequests() {
         #expect(self.advance(areDelivered: false) == nil)
         #expect(self.advance() == .init(number: 1, peers: ["a", "b"]))

@@ -9,7 +9,7 @@ struct ConnectionRelayTests {
     private let connection = AcceptedConnection(client: 1, epoch: 1)
 
     @Test(
-        "a large cluster relays news of client connections only before a message, on a member change or after a delay"
+        "in a large cluster, a node defers relaying connection announcements until it sends messages or peers change"
     )
     func occasions() {
         var cursor = ConnectionCursor(serial: 0)
@@ -57,7 +57,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "a client connection is not announced back to its node, or to a peer that confirmed hearing from that node",
+        "a connection announcement is not relayed to its source node, or to a peer that already got it directly",
         arguments: [true, false]
     )
     func receipts(isDirect: Bool) {
@@ -93,7 +93,7 @@ struct ConnectionRelayTests {
         #expect(log.page(after: 0, countMax: 9).connections == (seconds == 1 ? [later] : []))
     }
 
-    @Test("a page of a node's own client connections omits those of other nodes, and ends at its last entry's serial")
+    @Test("a node's page of connection announcements lists only its own clients, and gives the serial to continue from")
     func end() {
         var log = ConnectionLog()
         log.note(self.connection, isLocal: true, nowSeconds: 0)

@@ -193,7 +193,7 @@ struct LinkQueueTests {
         #expect(receiver.onHello(stream: 1) == nil)
     }
 
-    @Test("share group messages are removed from an unreachable peer's queue without changing the sequence numbers")
+    @Test("taking share group messages out of an unreachable peer's link queue leaves the sequence numbers unchanged")
     func shares() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()
@@ -278,7 +278,9 @@ struct LinkQueueTests {
         #expect(policy.decide(pending: 1, now: start + .milliseconds(1)) == .now)
     }
 
-    @Test("a broken link retries at once and then with backoff, and a refused reconnect proves that the peer is dead")
+    @Test(
+        "a broken link is retried at once and then with backoff, and a refused reconnect proves that the peer is dead"
+    )
     func reconnecting() {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()

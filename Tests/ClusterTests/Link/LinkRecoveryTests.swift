@@ -21,7 +21,7 @@ struct LinkRecoveryTests {
         #expect(receiver.onHello(stream: 2) == 0)
     }
 
-    @Test("links that keep breaking after their handshake reconnect with backoff, until one stays up")
+    @Test("a link that keeps breaking right after its handshake is retried with backoff, which resets once it stays up")
     func backoff() {
         var (connector, generator, now) = (LinkConnector(), SplitMix64(seed: 1), NIODeadline.uptimeNanoseconds(0))
         func pause(afterLinkOf time: TimeAmount) -> TimeAmount {

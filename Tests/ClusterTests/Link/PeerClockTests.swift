@@ -107,7 +107,7 @@ struct LinkExpiryTests {
         return try #require(arrived)
     }
 
-    @Test("a message keeps its remaining lifetime even if the two nodes' clocks differ")
+    @Test("a message forwarded to a peer keeps its remaining expiry time even if the two nodes' clocks differ")
     func current() async throws {
         let sender = LinkClocks(monotonic: 100 * Self.day, wall: 3 * Self.day)
         let receiver = LinkClocks(monotonic: 7 * Self.day, wall: 900 * Self.day)

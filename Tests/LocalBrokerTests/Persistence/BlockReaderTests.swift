@@ -16,7 +16,7 @@ struct BlockReaderTests {
     }
 
     @Test(
-        "after the change log is verified against the disk, appends write at most three times as many bytes as before",
+        "verifying the change log against the disk does not more than triple the bytes that later appends write",
         .enabled(if: FileManager.default.fileExists(atPath: Self.counters))
     )
     func appendsAfterCheck() throws {

@@ -21,7 +21,7 @@ struct OffloadPolicyTests {
         #expect(self.segments([(self.limits.busyBytes, 0), (small, 0), (small + 1, 0)]) == [true, false, true])
     }
 
-    @Test("a link that writes enough bytes in one period offloads compression until the end of the next period")
+    @Test("once a link's traffic reaches the threshold in one period, compression is offloaded through the next period")
     func busy() {
         let half = self.limits.busyBytes / 2
         let large = self.limits.segmentBytesMin
@@ -57,7 +57,7 @@ struct OffloadPolicyTests {
     }
 
     @Test(
-        "parallel topic matching pauses longer after each outdated result, up to a limit, and resets on a current one"
+        "parallel topic matching backs off while its results are outdated, and resumes after an up-to-date result"
     )
     func backoff() {
         var backoff = MatchBackoff()

@@ -91,7 +91,7 @@ struct OffloadedLinkTests {
     }
 
     @Test(
-        "a link delivers all messages even if a worker loop stalls until the limit on pending jobs is reached",
+        "a link delivers all messages of a large burst even if the sender's or the receiver's worker loop is blocked",
         arguments: ["a", "b"]
     )
     func stalledWorker(name: String) async throws {

@@ -82,7 +82,7 @@ struct OrderedJobsTests {
         }
     }
 
-    @Test("offloaded jobs neither keep a closed link connection in memory nor leave their worker loops marked as busy")
+    @Test("after a link connection closes, its offloaded jobs trigger no callback and free their worker loops")
     func closed() throws {
         try ManualWorkers.with { manual in
             for round in 1...2 {

@@ -75,7 +75,9 @@ struct ParallelMatcherTests {
         }
     }
 
-    @Test("parallel topic matching limits the total number of matched routes per group of link frames, not per frame")
+    @Test(
+        "parallel topic matching applies its limit on matched routes to a whole group of link frames, not to each one"
+    )
     func routeLimit() async throws {
         try await self.run(routes: UInt32(RoutedBatch.routesMax / 64)) { workers in
             let created = ParallelMatcher(workers: workers, expiryShift: { 0 }, onReady: {})

@@ -120,7 +120,7 @@ struct RelayTests {
         try await partition.stop()
     }
 
-    @Test("a node is declared dead only when no node can reach it")
+    @Test("a node whose link port refuses connections is declared dead only if no relay can reach it either")
     func death() async throws {
         let partition = try await self.makePartition(relays: [])
         let relay = try await RunningNode.start("c")
@@ -208,7 +208,7 @@ struct RelayTests {
         try await partition.stop()
     }
 
-    @Test("another node replaces a relay that stops, and relays are never chained")
+    @Test("when a relay stops, the link continues through another node, and relays are never chained")
     func nextRelay() async throws {
         var partition = try await self.makePartition(relays: ["c", "d"])
         // The relay is the node whose links came up first.

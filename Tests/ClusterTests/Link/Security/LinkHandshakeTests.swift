@@ -154,7 +154,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("with link certificates, each node verifies its peer against its own CA")
+    @Test("nodes with link certificates link only if each has a valid certificate from a CA that the other trusts")
     func certificates() async throws {
         try await TestCertificates.run { certificates in
             let outsiders = TestCertificates(

@@ -7,7 +7,7 @@ import Testing
 struct RefusalHistoryTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test("a peer's link refusals count as persistent once they have continued for ten seconds without a pause")
+    @Test("link refusals for a peer are reported only after they have continued for ten seconds without a pause")
     func persistence() {
         var history = RefusalHistory()
         let seconds: [Int64] = [0, 2, 4, 6, 8, 10, 12, 30]

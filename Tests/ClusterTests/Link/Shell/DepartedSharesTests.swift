@@ -10,7 +10,7 @@ struct DepartedSharesTests {
     }
 
     @Test(
-        "a route to a peer's emptied share group is kept only if it was persistent and a subscription table is stale",
+        "while a subscription table is stale, a node keeps the route to a peer's emptied persistent share group",
         arguments: [false, true]
     )
     func withdrawal(isStale: Bool) {

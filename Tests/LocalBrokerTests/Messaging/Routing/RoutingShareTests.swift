@@ -21,7 +21,7 @@ struct RoutingShareTests {
         RouteChange(filter: octets(filter), interest: RouteInterest(qos: qos, online: online, offline: offline))
     }
 
-    @Test("a topic matches one route per share group, and the routing table lists groups apart from ordinary filters")
+    @Test("a topic matches one route per share group, however many members the group has")
     func oneReceiver() throws {
         let table = self.table()
         table.apply([
@@ -59,7 +59,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 0)
     }
 
-    @Test("a share group lists offline members separately, and a member stays offline when its route is moved")
+    @Test("a share group lists offline members separately, and a member stays offline when its session changes slots")
     func offline() {
         let table = self.table()
         table.apply([.add("$share/g/t", sessionID(1)), .add("$share/g/t", sessionID(2))])
@@ -125,7 +125,7 @@ struct RoutingShareTests {
         #expect(table.ownRoutes().sorted(by: order) == groups.sorted(by: order))
     }
 
-    @Test("a share group's route changes give its online member count, rounded if large, and whether any is offline")
+    @Test("the routing table reports changes to a share group's online member count and to whether a member is offline")
     func reported() {
         let table = self.table()
         let log = ChangeLog()
@@ -144,7 +144,7 @@ struct RoutingShareTests {
     }
 
     @Test(
-        "a share group has one entry for all members on a peer, and changes to that entry are not reported as local",
+        "a share group has one route per peer, and changes to those routes are not reported as local subscriptions",
         arguments: [false, true]
     )
     func peers(isReplaced: Bool) {

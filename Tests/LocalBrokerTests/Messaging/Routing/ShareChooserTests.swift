@@ -97,7 +97,7 @@ struct ShareChooserTests {
         }
     }
 
-    @Test("the local share strategy uses peers only if no local member is online, in proportion to their member counts")
+    @Test("the local share strategy uses peers only if no local member is online, and weights them by member count")
     func local() {
         let own = Group(present: 3, peers: [(9, .none)]).chosen(.local, times: 300)
         #expect(own == [sessionID(0): 100, sessionID(1): 100, sessionID(2): 100])
@@ -138,7 +138,7 @@ struct ShareChooserTests {
     }
 
     @Test(
-        "the hash share strategy maps a key to the same node everywhere, and gives nodes with more members more keys"
+        "with the hash share strategy, all nodes pick the same node for a key, and nodes with more members get more"
     )
     func hash() {
         let members: [UInt32] = [2, 4, 10]

@@ -94,7 +94,7 @@ struct ClientLogTests {
 
     // MARK: Refused clients
 
-    @Test("a refused login is logged with the user name, with newlines escaped")
+    @Test("a refused login is logged with the user name, in which newlines are escaped")
     func refusedLogin() async throws {
         let log = LogLines()
         try await TestFiles.run { files in

@@ -62,7 +62,7 @@ struct ConnectionCoreTests {
         #expect(core.onPacket(.auth) == .handle)
     }
 
-    @Test("the idle limit is 1.5 times the keep alive, and a keep alive of 0 disables it")
+    @Test("a client may be idle for 1.5 times its keep alive, or indefinitely if its keep alive is 0")
     func silence() {
         for (keepAlive, limit) in [(0, nil), (1, 1500), (10, 15_000), (65_535, 98_302_500)] as [(UInt16, Int64?)] {
             var core = ConnectionCore()

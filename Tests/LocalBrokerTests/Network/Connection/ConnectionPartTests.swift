@@ -34,7 +34,7 @@ struct ConnectionPartTests {
         #expect(results == [false, false, false, true, true])
     }
 
-    @Test("postponing a connection's deadline schedules no second timer until the first one fires")
+    @Test("when a connection's deadline is postponed, a new timer is scheduled only after the old one has fired")
     func timer() {
         var timer = ConnectionTimer(now: self.start)
         var scheduled: [NIODeadline] = []

@@ -32,7 +32,7 @@ struct QueuePacingTests {
         }
     }
 
-    @Test("a subscriber's filling queue slows publishers during a brief pause in reading, but not during a long one")
+    @Test("a subscriber with a long queue keeps slowing publishers if it briefly stops reading, but not if it stalls")
     func pauses() {
         #expect(self.waits(rates: [150, 150, 0, 0, 150]).allSatisfy { $0 })
         #expect(self.waits(rates: [150, 0, 0, 0, 0, 0, 0, 150]).suffix(2) == [false, true])
@@ -45,7 +45,7 @@ struct QueuePacingTests {
     }
 
     @Test(
-        "a subscriber's filling queue does not slow a publisher that sends at most 100 small messages per second",
+        "backpressure from a subscriber's queue does not delay a publisher of up to 100 small messages a second",
         arguments: [10, 5]
     )
     func floor(interval: Int) {

@@ -75,7 +75,7 @@ struct SendPacerTests {
     }
 
     @Test(
-        "the send pacer keeps a client's link busy with a backlog, yet a reply waits less than two seconds",
+        "a paced backlog keeps a client's link busy, but delays other packets by less than two seconds",
         arguments: [6, 1000],
         [1, 60, 300]
     )
@@ -88,7 +88,7 @@ struct SendPacerTests {
     }
 
     @Test(
-        "the send pacer keeps a high-latency link busy, yet a reply waits less than two seconds plus a round trip",
+        "a paced backlog keeps a high-latency link busy, but delays other packets by under 2 s plus a round trip",
         arguments: [6, 1000],
         [600, 1200]
     )
@@ -141,7 +141,7 @@ struct SendPacerTests {
         #expect(link.run(seconds: 30, speed: 50, unpaced: 60).paced >= 25 * 30_000)
     }
 
-    @Test("while a backlog is sent, a reply waits under two seconds if QoS 0 traffic uses less than half of the link")
+    @Test("a paced backlog delays other packets by under two seconds if QoS 0 traffic uses less than half of the link")
     func mixed() {
         var link = Link(roundTrip: 20)
         let outcome = link.run(seconds: 30, speed: 50, unpaced: 20)

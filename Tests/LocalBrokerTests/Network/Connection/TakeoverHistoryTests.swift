@@ -9,7 +9,7 @@ struct TakeoverHistoryTests {
         history.record(.takenOver, of: ClientID(text: id), now: NIODeadline.uptimeNanoseconds(0) + .seconds(second))
     }
 
-    @Test("repeated takeovers of a client ID are logged as ever rarer summaries, and singly again after a quiet period")
+    @Test("repeated takeovers of a client ID are logged as summaries at growing intervals, until they stop for a while")
     func intervals() {
         var history = TakeoverHistory()
         var reports: [TakeoverHistory.Report] = []

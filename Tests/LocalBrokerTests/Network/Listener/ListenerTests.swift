@@ -13,7 +13,7 @@ import Darwin
 
 @Suite("Listeners")
 struct ListenerTests {
-    @Test("a message reaches clients on TCP, TLS and WebSocket listeners, whose addresses can be looked up by name")
+    @Test("a message published over TCP reaches subscribers on the TCP, TLS, WebSocket and secure WebSocket listeners")
     func all() async throws {
         try await TestCertificates.run { certificates in
             let tls = certificates.options()

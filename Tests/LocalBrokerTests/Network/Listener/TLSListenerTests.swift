@@ -59,7 +59,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a TLS listener negotiates mqtt, or http/1.1 for WebSocket, by ALPN, and accepts clients that offer neither",
+        "a TLS listener selects the ALPN protocol mqtt, or http/1.1 for WebSocket, but does not require ALPN",
         arguments: [
             (["mqtt"], false, "mqtt"), (["h2", "http/1.1"], true, "http/1.1"), (["x"], false, nil), ([], false, nil),
         ]
@@ -85,7 +85,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a client with an expired or untrusted certificate is refused, as is a client without a required certificate",
+        "a listener that asks for client certificates refuses invalid ones, and a missing one only if it is required",
         arguments: [
             (.none, .nothing, true, nil), (.none, .valid, true, nil),
             (.optional, .nothing, true, nil), (.optional, .valid, true, "meter 7"),
@@ -366,7 +366,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("if a client closes without close_notify, its last messages and its will are published")
+    @Test("if a TLS client closes its socket without close_notify, its last message and its will are published")
     func uncleanEnd() async throws {
         try await TestCertificates.runBroker { _, broker in
             let watcher = try await broker.connect("w", prepare: TestTransport.tls())

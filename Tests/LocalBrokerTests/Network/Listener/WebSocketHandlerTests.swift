@@ -73,7 +73,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.channel.readInbound(as: ByteBuffer.self) == nil)
     }
 
-    @Test("DISCONNECT and a close frame in one read close the connection at once")
+    @Test("a WebSocket closes at once if the client's DISCONNECT and its close frame arrive in the same read")
     func bothGoodbyes() throws {
         let harness = try Harness(closesOnRead: true)
         try harness.receive(TestWebSocket.binary(.disconnect(Disconnect())) + Self.closeNormally)

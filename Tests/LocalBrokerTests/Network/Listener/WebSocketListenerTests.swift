@@ -274,7 +274,7 @@ struct WebSocketListenerTests {
     // MARK: Closing
 
     @Test(
-        "a client's WebSocket close code is echoed, and its will is published",
+        "if a client closes its WebSocket without DISCONNECT, the broker echoes the close code and publishes the will",
         arguments: [[], [0x03, 0xE8], [0x03, 0xE9], [0x0B, 0xB8], [0x03, 0xE8, 0x62, 0x79, 0x65]] as [[UInt8]]
     )
     func closeEchoed(payload: [UInt8]) async throws {
@@ -291,7 +291,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("after DISCONNECT, the broker closes a WebSocket with code 1000 even if the client does not respond")
+    @Test("after a client's DISCONNECT, the broker closes the WebSocket with code 1000, even if it gets no reply")
     func gracefulClose() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -304,7 +304,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a malformed MQTT packet gets DISCONNECT, and then the WebSocket is closed")
+    @Test("after a malformed MQTT packet, the broker sends DISCONNECT and then closes the WebSocket")
     func mqttMistake() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)

@@ -29,7 +29,7 @@ struct WebSocketOriginsTests {
     }
 
     @Test(
-        "origins with an app's own scheme are allowed by default, since no web page can have one",
+        "WebSocket origins with an app's own scheme, such as capacitor://, are allowed by default",
         arguments: [
             "capacitor://localhost", "ionic://localhost", "Capacitor://localhost/", "app://localhost", "app://bundle",
             "tauri://localhost", "org.example.my-app://app.example.org", "chrome-extension://aapbdbdomjkkjkaonfhkkikf",
@@ -68,7 +68,7 @@ struct WebSocketOriginsTests {
     }
 
     @Test(
-        "an allowed WebSocket origin matches regardless of letter case, path or default port, and may use any scheme",
+        "a WebSocket origin matches an entry in the allow list regardless of letter case, path or default port",
         arguments: [
             ("https://a.example/", "https://a.example", true), ("https://a.example", "https://a.example/", true),
             ("https://A.example", "https://a.example", true), ("https://a.example:443", "https://a.example", true),

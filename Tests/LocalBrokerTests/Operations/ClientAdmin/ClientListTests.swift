@@ -154,7 +154,7 @@ struct ClientListTests {
         }.get()
     }
 
-    @Test("the client list scans many sessions in batches, and includes all of them")
+    @Test("the client list includes every session, even if there are too many to scan in one batch")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let ids = (100_000..<100_010 + 2 * Shard.listingStep).map { "\($0)" }

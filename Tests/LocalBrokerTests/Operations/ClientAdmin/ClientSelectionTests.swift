@@ -77,7 +77,7 @@ struct ClientSelectionTests {
     }
 
     @Test(
-        "a client search matches plain text anywhere in a client ID, and a wildcard pattern against all of it",
+        "a client search matches plain text anywhere in a client ID, but a wildcard pattern must match the whole ID",
         arguments: [
             ("", "anything", true), ("sor-1", "sensor-12", true), ("sor-2", "sensor-12", false),
             ("SENSOR", "sensor", false), ("sensor-*", "sensor-12", true), ("sensor-*", "my-sensor-12", false),

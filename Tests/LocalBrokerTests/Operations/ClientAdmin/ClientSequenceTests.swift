@@ -13,7 +13,7 @@ struct ClientSequenceTests {
         return ids
     }
 
-    @Test("clients are listed in byte order and can be filtered by prefix")
+    @Test("the API lists clients in the byte order of their IDs, and can filter them by an ID prefix")
     func prefix() async throws {
         try await TestBroker.run { broker in
             #expect(await Self.ids(broker.broker.clients()).isEmpty)

@@ -28,7 +28,9 @@ struct InspectionTests {
         }
     }
 
-    @Test("the receivers of a topic are listed with their matching filters, including shared ones")
+    @Test(
+        "looking up a topic's receivers lists each subscribed client with its matching filters, including shared ones"
+    )
     func receivers() async throws {
         try await TestBroker.run { broker in
             for (id, filters) in [("a", ["p/+", "p/1"]), ("b", ["q"]), ("c", ["$share/g/p/#"])] {
@@ -42,7 +44,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("the subscribers of a filter are found by its exact text, not by the topics that it matches")
+    @Test("looking up a filter's subscribers lists only the clients that subscribed to exactly that filter")
     func subscribers() async throws {
         try await TestBroker.run { broker in
             let all = [("a", ["p/+", "p/#"]), ("b", ["p/#", "#"]), ("c", ["$share/g/p/#"]), ("d", ["+/+"])]
@@ -127,7 +129,10 @@ struct InspectionTests {
         #expect(Set(released) == [current, expired])
     }
 
-    @Test("the number of temporary bans is limited", .enabled(if: TestEnvironment.isFull))
+    @Test(
+        "when the number of temporary bans exceeds the limit, the ban that would end first is dropped",
+        .enabled(if: TestEnvironment.isFull)
+    )
     func temporaryBanBounds() {
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var clients = TemporaryBans()

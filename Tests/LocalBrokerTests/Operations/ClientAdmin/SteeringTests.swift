@@ -65,7 +65,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("a DISCONNECT requested through the API is sent without invalid strings, and with a valid reason code")
+    @Test("when the API disconnects a client, invalid strings are omitted and an invalid reason code is replaced")
     func invalid() async throws {
         try await TestBroker.run { broker in
             let long = String(repeating: "x", count: 65_536)
@@ -186,7 +186,9 @@ struct SteeringTests {
         return false
     }
 
-    @Test("many concurrent commands for a client that keeps reconnecting all complete")
+    @Test(
+        "concurrent API calls to disconnect or delete a client all complete, even while the client keeps reconnecting"
+    )
     func many() async throws {
         try await TestBroker.run { broker in
             try await withThrowingTaskGroup { group in

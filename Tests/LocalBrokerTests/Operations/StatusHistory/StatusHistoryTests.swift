@@ -33,7 +33,7 @@ struct StatusHistoryTests {
     }
 
     @Test(
-        "a status time series has no gaps and keeps a bounded number of points, at different sampling rates",
+        "at any of several sampling rates, the status history has no gaps and keeps a fixed number of points",
         arguments: HistoryRange.allCases,
         [0.25, 1, 1.125]
     )

@@ -25,7 +25,9 @@ struct ClientEventTopicTests {
         #expect(message.payload == start + #""reason":"taken-over","reason_code":142}"#)
     }
 
-    @Test("if too many $SYS client events are queued, the loss of further events is reported on $SYS/clients/missed")
+    @Test(
+        "when $SYS client events are dropped because too many are queued, the loss is reported on $SYS/clients/missed"
+    )
     func backlog() async throws {
         try await TestBroker.run(.test { $0.publishesClientEvents = true }) { broker in
             let watcher = try await broker.connect("watcher")

@@ -134,7 +134,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("the broker status counts many sessions in batches, and misses none")
+    @Test("the broker status counts every session, even if there are too many to scan in one batch")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)
