@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Failover replay between nodes")
 struct ReplayServiceTests {
-    @Test("a node keeps the failover replay subscribers that a peer reported while the node was still starting")
+    @Test("subscribers that a peer reports for failover replay during a node's startup are still known after startup")
     func earlyUpdate() async throws {
         var configuration = ClusterNodeConfiguration.test("a")
         configuration.failoverReplayFilters = ["plant/#"]

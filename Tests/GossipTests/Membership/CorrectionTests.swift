@@ -60,7 +60,7 @@ struct CorrectionTests {
     }
 
     @Test(
-        "a node that is suspected again for an incarnation it has refuted sends its current state only to the accuser"
+        "a node answers a suspicion that it has already refuted by sending its current state only to the accuser"
     )
     func refutedBefore() throws {
         var core = try Self.core(peers: 3)
@@ -118,7 +118,7 @@ struct CorrectionTests {
         #expect(suspects >= 6)
     }
 
-    @Test("if a peer suspects a member whose leave is no longer broadcast, a node sends that peer the leave message")
+    @Test("if a peer missed a member's leave and suspects that member, a node resends the leave message to the peer")
     func left() throws {
         var core = try Self.core(peers: 3)
         let leave = GossipMessage.dead(Accusation(incarnation: 6, node: "p1", from: "p1"))

@@ -34,7 +34,7 @@ struct DepartedMembersTests {
     }
 
     @Test(
-        "the cluster probes a recently departed member about twenty times a second in total, whatever its size",
+        "a cluster of any size sends about twenty rejoin probes a second to a member that recently died or left",
         arguments: [2, 3, 50]
     )
     func often(probers: Int) throws {
@@ -47,7 +47,7 @@ struct DepartedMembersTests {
         #expect(few <= 2, "a node that starts waits for a call in vain")
     }
 
-    @Test("rejoin probes to a departed member slow to two a second after ten minutes, and end after an hour")
+    @Test("rejoin probes to a former member slow to two a second after ten minutes, and end after an hour")
     func end() throws {
         let times = try #require(Self.rejoinProbes(of: 1, by: 2, until: .hours(3))["n0"])
         #expect(try #require(times.last) < .hours(1))
@@ -57,7 +57,7 @@ struct DepartedMembersTests {
         #expect(departedMembers.nextRound == .distantFuture)
     }
 
-    @Test("each round of rejoin probes goes to at most four departed members, always including the last to depart")
+    @Test("each round of rejoin probes goes to at most four former members, including the latest to die or leave")
     func many() {
         var departedMembers = Self.departedMembers(1_000)
         #expect(departedMembers.all.count == DepartedMembers.countMax && departedMembers.all.last?.name == "n999")
@@ -79,7 +79,7 @@ struct DepartedMembersTests {
         #expect(rounds.count { $0 } == 10)
     }
 
-    @Test("rejoin probes to a departed member stop once it returns or another member takes its address")
+    @Test("rejoin probes to a former member stop once it returns or another member takes its address")
     func back() {
         var departedMembers = Self.departedMembers(3)
         departedMembers.remove("n0", or: Self.address(2))

@@ -42,7 +42,10 @@ struct ForgetTests {
         #expect(core.presence(of: "n2") == .live)
     }
 
-    @Test("a stale push/pull exchange does not restore a forgotten member", arguments: MemberState.allCases)
+    @Test(
+        "a forgotten member stays forgotten even if a peer's outdated push/pull state still lists it",
+        arguments: MemberState.allCases
+    )
     func staleExchange(state: MemberState) throws {
         var core: GossipCore = try Self.survivor()
         let sender: GossipCore = try Self.node(3)

@@ -165,7 +165,7 @@ struct HostilePacketTests {
 
     // MARK: Members that do not exist
 
-    @Test("a flood of forged members neither overflows the member table or broadcast queue nor displaces real members")
+    @Test("a flood of forged members does not displace real members or overflow the member table or broadcast queue")
     func fabricatedMembers() {
         var core = Self.core()
         let names = (1...8).map { "real\($0)" }
@@ -186,7 +186,7 @@ struct HostilePacketTests {
         #expect(core.statistics.ignored >= 8_000 - limits.membersMax)
     }
 
-    @Test("the member table evicts forged dead members that never answered a probe before a dead member that did")
+    @Test("when there are too many dead members, those that never answered a probe are evicted first")
     func lostMembers() {
         var core = Self.core { $0.deadMax = 8 }
         let real = NodeAddress(literal: "10.0.0.2", port: 7_946)!

@@ -196,7 +196,7 @@ struct MergeTests {
     ]
 
     @Test(
-        "each alive, suspect or dead message about a peer updates its state and incarnation by the gossip merge rules",
+        "a peer's state and incarnation change as expected for each kind of alive, suspect and dead message",
         arguments: rows
     )
     func aboutAnother(row: Row) {
@@ -222,7 +222,7 @@ struct MergeTests {
         }
     }
 
-    @Test("refuting an accusation at or near the maximum incarnation never takes a node's incarnation beyond it")
+    @Test("a node's incarnation number never exceeds the maximum, even if an accusation uses the maximum or more")
     func refuteAtTheTop() {
         for accused in [GossipCore.incarnationMax - 1, GossipCore.incarnationMax, .max] {
             var core = Self.core()
@@ -232,7 +232,7 @@ struct MergeTests {
         }
     }
 
-    @Test("a node refutes gossip about its own earlier run at the same address without probing that address")
+    @Test("a node refutes gossip that describes its previous run at the same address, and reports no name conflict")
     func earlierStart() {
         var core = Self.core(epoch: 50)
         let echo = Self.alive(120, node: "me", address: [10, 0, 0, 1], epoch: 49)
@@ -242,7 +242,7 @@ struct MergeTests {
     }
 
     @Test(
-        "if gossip lists a node's name at another address, the node probes that address before it takes over the name"
+        "if gossip lists a node's own name at another address, the node probes that address before claiming the name"
     )
     func earlierHolder() {
         var core = Self.core(epoch: 50)
@@ -254,7 +254,7 @@ struct MergeTests {
     }
 
     @Test(
-        "a push/pull entry that accuses a member at the maximum incarnation is ignored, as it could never be refuted",
+        "a push/pull entry that marks a member as down is ignored if its incarnation is too high to be refuted",
         arguments: [MemberState.suspect, .dead, .left]
     )
     func irrefutableInTable(state: MemberState) {
@@ -268,7 +268,7 @@ struct MergeTests {
         #expect(core.members[1].state == .alive)
     }
 
-    @Test("a push/pull exchange that lists a live member as dead only makes that member suspect")
+    @Test("if a push/pull exchange lists a live member as dead, the member becomes suspect instead of dead")
     func deadInTable() {
         var core = Self.core()
         _ = Self.feed(&core, [Self.alive(5)])
@@ -303,7 +303,7 @@ struct MergeTests {
     }
 
     @Test(
-        "a member's proven death is sent to Serf agents as a leave, so that they let it return at a new address"
+        "a member that is proven dead is announced to Serf agents as having left, and to Dunlin nodes as dead"
     )
     func provenDeath() {
         var core = Self.core()
@@ -328,7 +328,7 @@ struct MergeTests {
         #expect(Self.feed(&core, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)
     }
 
-    @Test("a gossip ping is acknowledged to the source address that it names, unless that address is public")
+    @Test("the ack for a gossip ping goes to the reply address in the ping, and is not sent if that address is public")
     func response() {
         var core = Self.core()
         let source = PingSource(name: "x", address: [10, 0, 0, 9], port: 99)

@@ -35,7 +35,7 @@ struct PacketSizeTests {
     }
 
     @Test(
-        "gossip packets are well filled but never exceed the size limit, in small and large clusters",
+        "gossip packs several messages into a packet but never exceeds the size limit, in small and large clusters",
         arguments: [12, 40],
         [1_000, 1_200, 1_400, 8_000]
     )

@@ -39,7 +39,7 @@ struct SeedTests {
         return nil
     }
 
-    @Test("a joining node tries all of a seed's IPv4 and IPv6 addresses, except its own and public ones")
+    @Test("a joining node tries every IPv4 and IPv6 address of a seed, but skips public addresses and its own address")
     func allAddresses() {
         var core = Self.core()
         #expect(core.start(now: Self.start) == [.resolve(seed: 0)])
@@ -70,7 +70,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a gossip seed whose name does not resolve is looked up again within 15 seconds each time")
+    @Test("a gossip seed whose name keeps failing to resolve is looked up again at least every 15 seconds")
     func unknown() throws {
         var core = Self.core()
         _ = core.start(now: Self.start)
@@ -82,7 +82,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a node that discovers that a seed address leads to itself skips that address from then on")
+    @Test("if a seed address turns out to lead back to the node itself, the node skips that address from then on")
     func itself() throws {
         var core = Self.core()
         _ = core.start(now: Self.start)

@@ -28,7 +28,7 @@ struct StatisticsTests {
         #expect(Dictionary(counters.map { ($0.name, $0.count) }, uniquingKeysWith: +) == expected)
     }
 
-    @Test("the gossip statistics report the total of public addresses dropped by the gossip core and by its shell")
+    @Test("the gossip statistics add up the counts of dropped public addresses from the gossip core and its shell")
     func publicAddresses() {
         var (core, shell) = (GossipStatistics(), GossipStatistics())
         core.publicAddressesDropped = 2

@@ -28,7 +28,7 @@ struct SuspicionTests {
         #expect(suspicion.confirmations == 1)
     }
 
-    @Test("with three expected confirmations, a suspicion's timeout falls logarithmically, as in memberlist")
+    @Test("the timeout for a suspected member falls logarithmically with each confirmation, as in memberlist")
     func logarithm() {
         var suspicion = Suspicion(from: "a", members: 9, profile: .wan, now: self.start)
         // The minimum is 15 s and the maximum 90 s, so c confirmations give 90 - 75 × ln(c + 1) / ln 4.
@@ -67,7 +67,7 @@ struct HoldUpTests {
         _ = core.onPacket(PacketCodec.encode(parts, withCRC: false), from: self.address, now: now)
     }
 
-    @Test("after a node stalls, only the suspicions that began before the stall are extended by the stall's length")
+    @Test("if a node's process pauses, the timeouts of members that it already suspected are extended by the pause")
     func postponed() throws {
         var core = GossipCore(
             .init(
@@ -162,7 +162,7 @@ struct BroadcastQueueTests {
     }
 
     @Test(
-        "in a long queue, a new gossip broadcast about a member replaces the old one, whatever its transmission count"
+        "a new gossip broadcast about a member replaces the queued one, however often that one has been sent"
     )
     func replaceOneOfMany() {
         var queue = BroadcastQueue()
@@ -206,7 +206,7 @@ struct BroadcastQueueTests {
         }
     }
 
-    @Test("gossip broadcasts are sent in priority order: membership, then least sent, then longest, then newest")
+    @Test("membership broadcasts are sent before Serf intents, ordered by fewest sends, then longest, then newest")
     func order() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("sent"), self.bytes(30, 0))

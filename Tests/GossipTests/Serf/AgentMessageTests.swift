@@ -171,7 +171,7 @@ struct AgentIntentTests {
 
 @Suite("Two nodes with the same name")
 struct AgentConflictTests {
-    @Test("a node responds as a Serf agent would to a conflict query from either node that uses the disputed name")
+    @Test("a node gives the same response as a Serf agent to a name conflict query from either of the two rival nodes")
     func responses() {
         var node = Neighbour()
         let holder = node.hear(Captured.holderQuery).filter { $0.hex.hasPrefix("05") }
@@ -198,7 +198,7 @@ struct AgentConflictTests {
         #expect(node.core.phase == .running)
     }
 
-    @Test("a node reports a name conflict if a Serf agent uses its name, but not if its own earlier run is announced")
+    @Test("a node reports a name conflict with a Serf agent that uses the same name, but not with its own previous run")
     func rivals() {
         var node = Neighbour("s1", at: 1, agents: [2])
         var previous = Neighbour.alive("s1", at: 8)
@@ -285,7 +285,7 @@ struct AgentRelayTests {
     }
 
     @Test(
-        "a node also sends its response to a Serf query through as many relays as the query asks for, up to five",
+        "a node sends its Serf query response directly and through the requested number of relays, up to five",
         arguments: [0, 2, 255]
     )
     func own(factor: UInt8) throws {

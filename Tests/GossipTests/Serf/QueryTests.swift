@@ -84,7 +84,7 @@ struct QueryTests {
 
     // MARK: Forwarding
 
-    @Test("an unknown Serf query is forwarded once, and gets neither a response nor an unrequested acknowledgement")
+    @Test("a Serf query with an unknown name is forwarded once and gets no response")
     func unknown() {
         var core = Self.core()
         let query = Self.query("uptime")
@@ -107,7 +107,7 @@ struct QueryTests {
         #expect((response.time, response.id, response.from) == (3, 7, "me"))
     }
 
-    @Test("without a cluster key, a node sends no response to a Serf query whose reply address is not another member's")
+    @Test("without a cluster key, a node responds to a Serf query only if the reply address belongs to another member")
     func reflection() {
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
         var open = Self.core()
@@ -250,7 +250,7 @@ struct QueryTests {
         #expect(KeyResponse(payload: response.payload).refusal == "a key must be 16, 24 or 32 bytes long")
     }
 
-    @Test("a key list that is too long for a response is truncated and marked as such")
+    @Test("a key list that is too long for a Serf response is truncated, and the response says so")
     func truncated() throws {
         var ring = KeyRing(CapturedKeys.old)
         for byte in 1..<UInt8(KeyRing.countMax) {
@@ -337,7 +337,7 @@ struct QueryTests {
         #expect(outcome.unresponsive == [])
     }
 
-    @Test("a Serf query reports an unresponsive member, and does not wait for one that is already dead")
+    @Test("a Serf query lists a live member that does not answer as unresponsive, but skips members known to be dead")
     func unresponsiveMember() throws {
         let simulation = Simulation(seed: 3)
         #expect(simulation.startCluster(4))
@@ -368,7 +368,7 @@ struct QueryTests {
         #expect(core.serf.running == nil)
     }
 
-    @Test("a joining node learns the cluster's Lamport clock for Serf queries, so its own queries do not appear old")
+    @Test("a joining node adopts the cluster's Lamport clock for Serf queries")
     func clock() throws {
         let simulation = Simulation(seed: 4)
         #expect(simulation.startCluster(2))

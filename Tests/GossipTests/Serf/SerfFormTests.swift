@@ -52,7 +52,7 @@ struct SerfFormTests {
         #expect(SerfTags.decode([UInt8](hex: hex)) == tags)
     }
 
-    @Test("tags of any number and length survive a round trip, and equal tags encode to equal bytes")
+    @Test("forty Serf tags of varying length survive a round trip, and their order does not affect the encoding")
     func roundTrip() {
         let tags = Dictionary(uniqueKeysWithValues: (0..<40).map { ("key\($0)", String(repeating: "ä", count: $0)) })
         #expect(SerfTags.decode(SerfTags.encode(tags)) == tags)

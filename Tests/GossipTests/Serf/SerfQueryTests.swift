@@ -176,7 +176,7 @@ struct SerfFilterTests {
     }
 
     @Test(
-        "a Serf query's tag filter matches literal text, anchored or not, but no other regular expression",
+        "a Serf query's tag filter supports only literal text with ^ and $, and any other pattern never matches",
         arguments: [
             ("role", "dunlin", true), ("role", "unl", true), ("role", "^dun", true), ("role", "^unl", false),
             ("role", "lin$", true), ("role", "dun$", false), ("zone", "^plant-7$", true), ("zone", "^plant$", false),

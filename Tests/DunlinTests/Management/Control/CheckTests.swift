@@ -84,7 +84,7 @@ struct CheckTests {
         #expect(table.table?.digest == "00000000000000cd" && table.otherTable?.digest == "00000000000000ab")
     }
 
-    @Test("node check warns that a node without an in-sync replica stores acknowledged messages only on that node")
+    @Test("node check warns if a node has no in-sync replica, so that its acknowledged messages exist nowhere else")
     func backup() {
         let response = Self.response {
             $0.lacksReplica = true

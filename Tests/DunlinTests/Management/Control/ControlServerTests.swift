@@ -167,7 +167,7 @@ struct ControlServerTests {
         #expect(!channel.isActive && ends == 1)
     }
 
-    @Test("stale control sockets are replaced or deleted at startup, and a live one is left alone")
+    @Test("at startup, stale control sockets are removed, and a socket that is still in use is left alone")
     func stale() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -184,7 +184,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a regular file at the control socket's path is never replaced, and is an error if that path was configured")
+    @Test("a regular file at the control socket's path is never replaced")
     func file() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -214,7 +214,7 @@ struct ControlServerTests {
         #expect(LocalSocket.occupant(of: path) == .dead)
     }
 
-    @Test("a configured control socket path is refused if in use, too long or in a missing folder, but not if stale")
+    @Test("a configured control socket path is refused if it is in use, is too long, or lies in a missing folder")
     func path() async throws {
         try await TemporaryDirectory.with { directory in
             let path = "\(directory)/n1.sock"
@@ -277,7 +277,7 @@ struct ControlDirectoryTests {
         }
     }
 
-    @Test("a new node treats a running node as its predecessor if they share a data directory or an explicit name")
+    @Test("a running node must exit before a new one starts if they have the same data directory or configured name")
     func predecessor() {
         var node = IdentityRequest.Response(name: "host", release: "1", addresses: [:], data: "/a")
         #expect(node.precedes(name: "other", isNameGiven: true, data: "/a"))

@@ -72,7 +72,7 @@ private struct PullReplica {
         #expect(target.directory.digest == source.directory.digest)
     }
 
-    @Test("a pull of the user directory misses no records if its journal position is from the peer's previous process")
+    @Test("pulling a peer's user directory misses no records if the peer has restarted since the last pull")
     func aPositionFromAnotherProcessIsIgnored() throws {
         var (source, restored, target) = (PullReplica(1), PullReplica(2), PullReplica(3))
         try source.set("a")
@@ -130,7 +130,7 @@ private struct PullReplica {
         }
     }
 
-    @Test("a user directory change is reported as pending on unconfirmed members, even those that only a peer knows of")
+    @Test("an unconfirmed user directory change is reported as pending even for members that only a peer knows of")
     func pendingCombinesTheMemberListsOfAllNodes() {
         let local = DirectoryMembers(
             reachable: ["peer", "returned"],

@@ -151,7 +151,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a node that does not use the user directory reports no differences from its peers' directories")
+    @Test("a node that does not use the user directory does not report an older peer without one as out of sync")
     func anUnusedDirectoryCausesNoFindings() async {
         await ServiceNetwork.run { network in
             network.update { $0.old = ["old"] }
@@ -159,7 +159,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a frozen peer does not delay a user directory change on the other nodes")
+    @Test("a user directory change takes effect on the other nodes even while one peer is unresponsive")
     func aFrozenPeerDoesNotDelayTheOthers() async {
         await ServiceNetwork.run { network in
             let services = ["a", "b", "c"].map { network.add($0) }
@@ -197,7 +197,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a starting node retries until one pull of the user directory succeeds")
+    @Test("a starting node keeps requesting a peer's user directory after timeouts until it gets it")
     func theStartRetriesUntilOnePullSucceeds() async {
         await ServiceNetwork.run { network in
             await network.add("a").addUser("u")
@@ -208,7 +208,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a starting node stops waiting for a peer that dies while the user directory is pulled from it")
+    @Test("a starting node stops waiting for a peer's user directory if that peer dies")
     func theStartDoesNotWaitForAPeerThatDiesDuringThePull() async {
         await ServiceNetwork.run { network in
             network.add("a")
@@ -221,7 +221,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a node without a user directory starts even if a peer is frozen")
+    @Test("a node that does not use the user directory starts without waiting for an unresponsive peer")
     func aNodeWithoutADirectoryStartsDespiteAFrozenPeer() async {
         await ServiceNetwork.run { network in
             network.add("a", users: false)

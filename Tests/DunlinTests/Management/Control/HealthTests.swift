@@ -56,7 +56,7 @@ struct HealthTests {
         #expect(sent == expected)
     }
 
-    @Test("a health report that truncates many alerts of one kind still includes an alert of another kind")
+    @Test("a health report that is truncated because of many alerts of one kind still includes other kinds")
     func manyAlertsOfOneKindHideNoOther() throws {
         let alerts = (0..<30).map { Self.alert(.queueFilling, subject: "c\($0)") } + [Self.alert(.clockSkew)]
         let health = ClusterHealth(node: "n1", time: "", members: [], alerts: alerts)

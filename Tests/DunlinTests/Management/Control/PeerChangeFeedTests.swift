@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Per-peer change feed")
 struct PeerChangeFeedTests {
-    @Test("the change feed sends an ended entry's final value as a change, but omits it when it resends the whole list")
+    @Test("a removed entry's final value is sent to a peer that gets changes, but not to one that gets the full list")
     func finalValue() {
         var feed = PeerChangeFeed<Int, String>(pageSize: 10)
         feed.restart(for: "a")
@@ -18,7 +18,7 @@ struct PeerChangeFeedTests {
         #expect(pages.map(\.isFirst) == [false, true])
     }
 
-    @Test("the change feed sends an entry's removal once to each peer, except peers for which the feed is suspended")
+    @Test("the change feed sends an entry's removal once to each active peer, and not to a suspended peer")
     func removal() {
         var feed = PeerChangeFeed<Int, String>(pageSize: 10)
         feed.update(1, to: "open")

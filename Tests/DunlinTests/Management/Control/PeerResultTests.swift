@@ -10,7 +10,7 @@ struct PeerResultTests {
         PeerResult(PeerResponse(name: node, outcome: .response(ByteBuffer(bytes: line))))
     }
 
-    @Test("the results of a request to all peers are split into responses and failed peers, each with a reason")
+    @Test("the results of a request to all peers list the responses, and give a reason for each peer that failed")
     func reasons() async {
         var router = ControlRouter(release: "test")
         let unsupported = await router.respond(BacklogRequest(name: "known").encodedLine())

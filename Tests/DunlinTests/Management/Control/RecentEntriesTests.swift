@@ -19,7 +19,7 @@ struct RecentEntriesTests {
         #expect(entries.read(after: nil, limit: 2) { $0 % 2 == 0 }.entries.map(\.entry) == [22, 24])
     }
 
-    @Test("the buffer of recent entries evicts old entries to fit a large one, and drops one above its byte limit")
+    @Test("the buffer of recent entries evicts entries to stay within its byte limit, even the newest if necessary")
     func bytes() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 100)
         for number in 1...10 { entries.add(number, bytes: 10) }

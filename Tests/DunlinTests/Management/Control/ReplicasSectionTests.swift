@@ -35,7 +35,7 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection.systemTopicValues(status).first { $0.name == "replicas/backups" }?.value == 0)
     }
 
-    @Test("in-sync, hosted and promoted replicas appear in the status text and in $SYS")
+    @Test("the status text and $SYS show a node's own replicas, those it holds for peers, and those it has promoted")
     func inSync() {
         let status = Self.status {
             $0.replicaNodes = [.init(name: "n\u{1b}2", isInSync: true, batch: 3)]

@@ -72,7 +72,7 @@ struct StatusTests {
         #expect(try JSONDecoder().decode(StatusRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
-    @Test("a node is ready if it accepts clients, its storage works, and it is in sync with an older peer, if any")
+    @Test("a node is ready only if it accepts clients, its storage works, and it has caught up with the cluster")
     func readiness() {
         var response = Self.response { _, _, cluster in
             var link = Self.link("n2", .connected)
@@ -228,7 +228,7 @@ struct StatusTests {
         #expect(response.links?.text == expected)
     }
 
-    @Test("the status of a relayed link names its relay and the reason why it is not direct")
+    @Test("the status of a relayed link names the relay node and says why the direct connection failed")
     func relayedLinks() throws {
         let response = Self.response { _, _, cluster in
             var out = Self.link("n2", .connected)
@@ -248,7 +248,7 @@ struct StatusTests {
         #expect(peers.map { $0["reason"] as? String } == ["no connection in time", nil])
     }
 
-    @Test("the status text warns only of a large clock offset to a peer, but the status JSON has every known offset")
+    @Test("a small clock offset to a peer appears only in the status JSON, and a large one also causes a text warning")
     func clocks() throws {
         let response = Self.response { _, _, cluster in
             let leads: [(name: String, milliseconds: Int64?)] = [("n2", -90_000), ("n3", 59_000), ("n4", nil)]
@@ -266,7 +266,7 @@ struct StatusTests {
         #expect(peers.map { $0["clock_ahead_ms"] as? Int } == [-90_000, 59_000, nil])
     }
 
-    @Test("the link status lists a live node with links disabled as unlinked, and omits a Serf agent")
+    @Test("the link status shows a member whose links are disabled as unlinked, and does not list Serf agents")
     func unlinked() {
         let node = ["role": "dunlin"]
         let members = [

@@ -52,7 +52,7 @@ struct AddressUpdateTests {
     }
 
     @Test(
-        "a node remembers its partner's closed connection for 30 seconds, even if the update about it was lost",
+        "a node remembers a connection for 30 seconds after it closes on the partner node, even if an update is lost",
         arguments: [false, true]
     )
     func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
@@ -130,7 +130,7 @@ struct VirtualAddressTests {
     }
 
     @Test(
-        "a switchover report tells apart two clients with the same user and IP if only one returns, with a new ID",
+        "if one of two clients with the same user and IP returns with a new ID, the switchover report tells which",
         arguments: [
             (("historian", 1), ("mqttjs_1f0c", 1), "mqttjs_77ab"),
             (("historian", 3), ("mqttjs_1f0c", 0), "mqttjs_77ab"),

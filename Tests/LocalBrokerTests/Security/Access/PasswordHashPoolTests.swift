@@ -22,7 +22,7 @@ struct PasswordHashPoolTests {
         #expect(await !hash.verify([]))
     }
 
-    @Test("the password hash that is checked for unknown users has the default cost and matches no password")
+    @Test("the decoy password hash for unknown users has the default cost and rejects an empty password")
     func nobody() async throws {
         #expect(PasswordHash.nobody.effort == PasswordEffort(sha256Rounds: PasswordHash.defaultIterations))
         #expect(await !PasswordHash.nobody.verify([]))
@@ -52,7 +52,7 @@ struct PasswordHashPoolTests {
         func release(_ count: Int) { for _ in 0..<count { self.gate.signal() } }
     }
 
-    @Test("password hashing uses exactly the configured number of threads, even more than Swift's thread pool has")
+    @Test("the password hashing pool runs as many jobs at once as it has threads, and further jobs wait")
     func bounded() async throws {
         let threads = 40
         let pool = PasswordHashPool(threads: threads)
@@ -74,7 +74,7 @@ struct PasswordHashPoolTests {
         for task in tasks { #expect(await task.value == true) }
     }
 
-    @Test("a password hash whose task is cancelled while it waits for a thread is never computed")
+    @Test("a password hashing job that is cancelled while it waits for a thread never runs")
     func cancelled() async throws {
         let pool = PasswordHashPool(threads: 1)
         let works = Works()
@@ -107,7 +107,7 @@ struct PasswordHashPoolTests {
         }
     }
 
-    @Test("an authenticator runs with the client's address as the key for scheduling password hashing fairly")
+    @Test("password hashing inside an authenticator is attributed to the client's address, for fair scheduling")
     func origin() async throws {
         let authenticator = TestAuthenticator()
         let configuration = BrokerConfiguration.test {

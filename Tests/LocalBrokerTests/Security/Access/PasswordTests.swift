@@ -35,7 +35,7 @@ struct PasswordTests {
         #expect(PasswordHash.defaultIterations >= 210_000)
     }
 
-    @Test("a mosquitto hash can be verified")
+    @Test("a password hash in mosquitto's format matches only the right password")
     func mosquitto() throws {
         let salt: [UInt8] = Array(1...12)
         let key = PBKDF2.sha512(Array("secret".utf8), salt: salt, iterations: 101)
@@ -122,7 +122,7 @@ struct PasswordTests {
     ]
 
     @Test(
-        "an unusable hash locks out only its user, and is reported without its contents",
+        "an unusable hash in a password file locks out only its user, and the error does not reveal the hash",
         arguments: foreignHashes
     )
     func foreignHash(hash: String) throws {
@@ -153,7 +153,7 @@ struct PasswordTests {
         #expect(verifier.storedKey == [UInt8](repeating: 0, count: 32))
     }
 
-    @Test("a user name with surrounding blanks in a password file also matches without them, but an exact entry wins")
+    @Test("blanks around a user name in a password file are ignored, unless another entry has exactly that name")
     func indented() throws {
         let file = try PasswordFile("  alice :\(self.alice)\n\tbob:\(self.bob)\n # no user: this\n")
         #expect(file.hash(of: "alice") == self.alice)
@@ -166,7 +166,10 @@ struct PasswordTests {
         #expect(both.hash(of: " alice") == self.alice)
     }
 
-    @Test("a user name that the file format cannot represent is refused", arguments: ["", "a:b", "#a", "a\nb", "a\rb"])
+    @Test(
+        "a user name that a password file cannot represent, such as one with a colon, is refused",
+        arguments: ["", "a:b", "#a", "a\nb", "a\rb"]
+    )
     func wrongName(name: String) {
         #expect(throws: AccessFileError.self) { try PasswordFile().setting(user: name, hash: self.alice) }
     }
@@ -193,7 +196,7 @@ struct PasswordTests {
         #expect(first.salt.count == 16 && first.iterations == 4096)
     }
 
-    @Test("an unknown user gets the same salt after a restart, and when users are added")
+    @Test("an unknown user's decoy SCRAM salt stays the same after a restart and after other users are added")
     func nobodyStill() throws {
         let first = try self.book(4096, 4096).scramVerifier(for: "eve")
         #expect(try self.book(4096, 4096).scramVerifier(for: "eve") == first)
@@ -201,7 +204,7 @@ struct PasswordTests {
         #expect(try self.book(4096, 4097).scramVerifier(for: "eve").salt != first.salt)
     }
 
-    @Test("unknown users get stable iteration counts, distributed like those of real users")
+    @Test("unknown users get stable decoy SCRAM iteration counts, distributed like those of real users")
     func nobodyRounds() throws {
         let book = try self.book(4096, 5000, 4096, 4096)
         var counts: [Int: Int] = [:]

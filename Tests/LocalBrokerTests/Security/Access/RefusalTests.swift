@@ -69,7 +69,9 @@ struct RefusalTests {
         }
     }
 
-    @Test("properties that make CONNACK too large for the client are omitted, the reason string first")
+    @Test(
+        "if a refusal's CONNACK is too large for the client, the reason string is dropped before the server reference"
+    )
     func size() async throws {
         try await self.run { broker in
             for (size, text, server) in [

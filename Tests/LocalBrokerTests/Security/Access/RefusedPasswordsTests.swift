@@ -3,7 +3,7 @@ import Testing
 @testable import LocalBroker
 
 struct RefusedPasswordsTests {
-    @Test("a cached login refusal applies only to the same user, password, credential source and hash, until evicted")
+    @Test("a cached login refusal does not apply if the user, password, credential source or stored hash differs")
     func anEntryCoversOneUserPasswordSourceAndHash() {
         let refused = RefusedPasswords(capacity: 2)
         let cases: [(String, String, String?)] = [

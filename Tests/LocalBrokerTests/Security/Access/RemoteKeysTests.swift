@@ -87,7 +87,7 @@ struct RemoteKeysTests {
         return try #require(verifier)
     }
 
-    @Test("unknown JWT key IDs cause at most one key set fetch in ten seconds, and a limited number of logins wait")
+    @Test("tokens with unknown key IDs trigger at most one fetch of the JWT key set every ten seconds")
     func schedule() {
         var schedule = KeyFetchSchedule(refresh: .seconds(300), waitersMax: 2)
         let start = NIODeadline.uptimeNanoseconds(1)
@@ -103,7 +103,7 @@ struct RemoteKeysTests {
         #expect(schedule.delay(afterSuccess: false) == .seconds(10))
     }
 
-    @Test("only a token with an unknown key ID causes a fetch, which replaces the JWT key set")
+    @Test("the JWT key set is fetched again and replaced for a token with an unknown key ID, but not for a known ID")
     func rotation() async throws {
         let (old, new) = (try await JWKSSigner("old"), try await JWKSSigner("new"))
         let source = JWKSSource(old.document)
@@ -152,7 +152,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("until the remote JWT key set is fetched, a login is refused as busy unless a key file verifies its token")
+    @Test("while the JWT key source is unreachable, a token that no local key can verify is refused with Server Busy")
     func decisions() async throws {
         try await TestFiles.run { files in
             let (local, distant) = (try await JWKSSigner("local"), try await JWKSSigner("distant"))

@@ -75,7 +75,7 @@ struct RuleTests {
     }
 
     @Test(
-        "an unauthorized subscription is refused without affecting the others in the packet",
+        "an unauthorized filter in a SUBSCRIBE is refused without affecting the packet's other filters",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func subscribe(version: ProtocolVersion) async throws {
@@ -96,7 +96,7 @@ struct RuleTests {
     }
 
     @Test(
-        "an anonymous client gets the permissions of the ACL file's patterns and of the rules above the first section"
+        "an anonymous client gets the permissions of an ACL file's pattern rules and of rules before any user line"
     )
     func anonymous() async throws {
         try await self.run { broker, _ in
@@ -138,7 +138,7 @@ struct RuleTests {
     }
 
     @Test(
-        "a bridge needs ACL permission to publish its connection state under $SYS, but not to connect",
+        "a bridge can connect without ACL permission for its $SYS state topic, but cannot publish its state there",
         arguments: [
             ("", false), ("pattern write $SYS/broker/connection/%c/state\n", true),
             ("pattern write $SYS/broker/connection/%c/state\npattern deny $SYS/broker/connection/+/state\n", false),
@@ -199,7 +199,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a user who connects with an anonymous client's ID disconnects that client and gets a new session")
+    @Test("if a user connects with an anonymous client's ID, that client is disconnected and its session is discarded")
     func anonymousGivesWay() async throws {
         try await self.run("topic read open/#\nuser alice\ntopic readwrite open/#\n") { broker, _ in
             let anonymous = try await broker.connect("c", isPersistent: true)
@@ -232,7 +232,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a session's subscriptions are authorized again when its client reconnects")
+    @Test("a subscription that the ACL revoked while its client was offline delivers nothing after the reconnect")
     func comesBack() async throws {
         try await self.run { broker, files in
             let bob = try await broker.user("bob", isPersistent: true)
@@ -277,7 +277,7 @@ struct RuleTests {
         }
     }
 
-    @Test("an ACL reload invalidates cached publish permissions and removes a will that is now denied")
+    @Test("if an ACL reload denies a topic, a connected client can no longer publish to it, even through its will")
     func rulesTaken() async throws {
         try await self.run { broker, files in
             let bob = try await broker.user("bob")
@@ -309,7 +309,7 @@ struct RuleTests {
         }
     }
 
-    @Test("removing a user or changing its password disconnects only that user, with 0x87")
+    @Test("removing a user or changing its password disconnects only that user, with Not Authorized")
     func passwordsChange() async throws {
         try await self.run { broker, files in
             try files.writePasswords("alice", "bob", "carol")

@@ -28,7 +28,7 @@ struct SCRAMTests {
         if case .failure = step { true } else { false }
     }
 
-    @Test("the example exchange of RFC 7677 is reproduced")
+    @Test("the SCRAM server gives the same responses as the example exchange in RFC 7677")
     func example() {
         var server = self.server()
         #expect(

@@ -53,7 +53,7 @@ struct TokenTests {
         return client
     }
 
-    @Test("a token's user name comes from sub or the configured claim, and must match the one in CONNECT")
+    @Test("a JWT's user name comes from 'sub' or the configured claim, and must match any user name in CONNECT")
     func user() {
         #expect(self.validate(["sub": .string("alice")])?.userName == "alice")
         #expect(self.validate(["sub": .string("alice")], user: "")?.userName == "alice")
@@ -65,7 +65,7 @@ struct TokenTests {
         #expect(self.validate(["sub": .string("a"), "name": .string("b")]) { $0.userClaim = "name" }?.userName == "b")
     }
 
-    @Test("a token is valid from a minute before nbf to a minute after exp, and invalid times are refused")
+    @Test("a JWT is accepted from a minute before its 'nbf' time until a minute after its 'exp' time")
     func times() {
         func validate(_ name: String, _ value: JWTClaimValue) -> AcceptedClient? {
             self.validate(["sub": .string("a"), name: value])
@@ -157,7 +157,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a public key is never used as an HMAC secret")
+    @Test("a JWT that is forged by using the broker's public key as an HMAC secret is refused")
     func confusion() async throws {
         try await TestFiles.run { files in
             let pem = ES256PrivateKey().publicKey.pemRepresentation
@@ -308,7 +308,7 @@ struct TokenTests {
         }
     }
 
-    @Test("the log names the user of a token that is refused")
+    @Test("when an expired JWT is refused, the log names its user")
     func refusedUser() async throws {
         let log = LogLines()
         try await TestFiles.run { files in
@@ -322,7 +322,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a client is disconnected with 0x87 when its token expires")
+    @Test("a client is disconnected with Not Authorized when its token expires")
     func expiry() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(Self.configuration(files)) { broker in

@@ -46,7 +46,7 @@ struct TopicServiceTests {
     }
 
     @Test(
-        "an outage of the authorization service disconnects a publisher without an acknowledgement",
+        "a client that publishes while the authorization service is down is disconnected without an acknowledgement",
         arguments: [ProtocolVersion.v311, .v5],
         [QoS.atLeastOnce, .exactlyOnce]
     )
@@ -59,7 +59,7 @@ struct TopicServiceTests {
         }
     }
 
-    @Test("an outage of the authorization service disconnects a subscriber, but keeps its subscriptions and queue")
+    @Test("a client that subscribes while the authorization service is down is disconnected, but keeps its session")
     func subscriber() async throws {
         try await self.run { broker, service in
             let (client, _) = try await broker.connected(self.login("s"))

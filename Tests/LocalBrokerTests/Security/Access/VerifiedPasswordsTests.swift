@@ -32,7 +32,7 @@ struct VerifiedPasswordsTests {
     }
 
     @Test(
-        "a node accepts a password verified by a peer, but shares it with peers only after a local login uses it"
+        "a node accepts a password that a peer has verified, but passes that result on only after a local login"
     )
     func sharing() {
         let (first, second) = (VerifiedPasswords(), VerifiedPasswords())

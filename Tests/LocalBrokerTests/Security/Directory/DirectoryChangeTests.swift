@@ -87,7 +87,7 @@ import Testing
         #expect(!String(reflecting: values).contains("$"))
     }
 
-    @Test("the user directory's size limits do not apply to revocations, merges or the history of a record")
+    @Test("at the user directory's size limits, additions are refused, but revocations and merges still succeed")
     func limitsExemptRevocationsMergesAndHistory() throws {
         var replica = try CoreReplica(seed: 2)
         replica.directory = Directory(limits: DirectoryLimits(recordsMax: 1, recordBytesMax: 20))
@@ -136,7 +136,7 @@ import Testing
         #expect(replica.directory.bans(limit: 9, now: replica.now).items.isEmpty)
     }
 
-    @Test("an address ban covers its range only in its own address family")
+    @Test("an address ban covers its whole range, and an IPv6 ban does not cover IPv4 clients")
     func anAddressBanCoversItsRangeInItsOwnFamily() throws {
         var replica = try CoreReplica(
             .addBan(kind: .address, value: "127.1.2.3/23", seconds: nil, reason: nil),
@@ -190,7 +190,9 @@ import Testing
         #expect(bans.flatMap(\.items).map(\.value) == (10..<50).map { "\($0)" })
     }
 
-    @Test("the user directory's password hashing cost reflects the hashes of its current users")
+    @Test(
+        "the user directory's password hashing cost rises and falls as a user with a costly hash is added and deleted"
+    )
     func thePasswordEffortFollowsTheCurrentHashes() throws {
         var replica = try Self.sample()
         try replica.apply(.addUser(name: "v", user: .init(passwordHash: CoreReplica.hash(1, iterations: 9000))))

@@ -17,7 +17,7 @@ import Testing
         return [user, role, ban].map { Array($0.joined()) }
     }
 
-    @Test("the encoding, buckets and digest of user directory records match fixed values")
+    @Test("sample user directory records keep their known encoding, hash buckets and digest")
     func theFormatBucketsAndDigestsAreStable() throws {
         let user = DirectoryUser(passwordHash: "h", roles: ["r"], clientID: "c", isDisabled: true)
         let users: [VersionSet.Version] = [

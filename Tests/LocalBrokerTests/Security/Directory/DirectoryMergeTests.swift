@@ -129,7 +129,7 @@ import Testing
         }
     }
 
-    @Test("an edit to a directory user applies to all its conflicting versions, and the conflict ends once they agree")
+    @Test("concurrent edits to a directory user stay in conflict until later edits make both versions equal")
     func anEditAppliesToEveryVersionUntilTheyAgree() throws {
         var replica = try Self.sample()
         try replica.concurrently(.setPassword(name: "u", hash: CoreReplica.hash(1)), .grant(name: "u", role: "s"))

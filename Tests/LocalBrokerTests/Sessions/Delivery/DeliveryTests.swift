@@ -48,7 +48,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("a QoS 2 message resent before PUBREL is delivered once, and PUBREL frees its identifier")
+    @Test("a QoS 2 message that is resent before PUBREL is delivered once, and its identifier can then be reused")
     func exactlyOnce() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
@@ -72,7 +72,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("overlapping filters deliver a message once at the highest QoS, on every shard")
+    @Test("a client with overlapping filters receives a message once, at the highest QoS of those filters")
     func overlap() async throws {
         try await TestBroker.run { broker in
             for index in 0..<3 {
@@ -104,7 +104,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("nothing is delivered after UNSUBACK, which also reports filters that had no subscription")
+    @Test("UNSUBACK reports which filters had no subscription, and no message is delivered after it")
     func unsubscribe() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -119,7 +119,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("subscribing again changes the QoS without duplicating messages")
+    @Test("subscribing again to the same filter changes the subscription's QoS without duplicating messages")
     func subscribeAgain() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -184,7 +184,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("packets that arrive together with a following DISCONNECT are answered before the connection closes")
+    @Test("a PUBLISH and a PINGREQ in the same write as a DISCONNECT are answered before the connection closes")
     func acknowledgesBeforeDisconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -237,7 +237,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("many messages in one write are delivered in order within each QoS")
+    @Test("many QoS 0 and QoS 1 messages that a client sends in one write are delivered in order within each QoS")
     func order() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", .v311)

@@ -40,7 +40,7 @@ struct FanOutTests {
     }
 
     @Test(
-        "after a client stops reading, a shard temporarily lowers the subscriber count above which it queues fan-outs"
+        "when a client stops reading, its shard temporarily lowers the subscriber threshold for queueing a fan-out"
     )
     func atOnce() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
@@ -128,7 +128,9 @@ struct FanOutTests {
         }
     }
 
-    @Test("a message joins a queued fan-out batch only if the batch is last in the queue, has not started and has room")
+    @Test(
+        "a message starts a new fan-out batch if the previous batch has started, is full, or is not last in the queue"
+    )
     func apart() async throws {
         try await Self.run { shard, publisher, other in
             Self.publish(shard, "many", publisher)
@@ -183,7 +185,7 @@ struct FanOutTests {
         #expect(records.withUnsafeReadableBytes { FanOut.messages(in: $0).map(\.payload.count) } == [1 << 28])
     }
 
-    @Test("a publisher is stalled while the fan-out queue is full")
+    @Test("a publisher is subject to backpressure while the fan-out queue is full")
     func stall() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             var clients: [TestClient] = []

@@ -30,7 +30,7 @@ struct MessageOriginTests {
 
     // MARK: Values
 
-    @Test("a message's origin is read back from its record unchanged, and is left out if keepsOrigin is false")
+    @Test("a message's origin survives a round trip through a message record")
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()
@@ -64,7 +64,7 @@ struct MessageOriginTests {
         #expect(records != plain)
     }
 
-    @Test("a resent QoS 2 message is matched to its original unless its packet identifier became free in between")
+    @Test("a resent QoS 2 message is recognized as a duplicate unless its packet identifier was freed in the meantime")
     func taken() throws {
         var taken = TakenMessages()
         taken.note(self.first(batch: 10))
@@ -88,7 +88,7 @@ struct MessageOriginTests {
         #expect(number(7, after: 0, 6) == 0)
     }
 
-    @Test("after a failover, a resent QoS 2 message is tagged with the batch in which its identifier last became free")
+    @Test("after a failover, a resent QoS 2 message carries the number of the storage batch that freed its identifier")
     func freed() {
         var freed = FreedIdentifiers(after: 3)
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
@@ -190,7 +190,7 @@ struct MessageOriginTests {
     }
 
     @Test(
-        "a QoS 2 message resent through another node is not duplicated if the subscriber has subscribed again",
+        "a QoS 2 message resent through another node is not duplicated even if the subscriber has subscribed again",
         arguments: ["t", "#", "other"]
     )
     func subscribesAgain(filter: String) async throws {

@@ -44,7 +44,7 @@ struct MessageRecordTests {
         }
     }
 
-    @Test("shifting the expiry times of buffered message records does not affect records that never expire")
+    @Test("shifting the expiry times in a buffer of message records changes only the records that have an expiry")
     func shiftedExpiry() {
         var buffer = ByteBuffer()
         let messages: [(expiry: UInt64, stamp: UInt64)] = [(5_000, 0), (0, 0), (7_000, 9), (0, 9), (100, 0)]
@@ -68,7 +68,7 @@ struct MessageRecordTests {
         #expect(torn == ByteBuffer(bytes: [0x7F, 0x30, 0, 0]))
     }
 
-    @Test("a message record for share groups keeps the groups' filters, its key and its hop count when it is read back")
+    @Test("a message record's share group filters, key and hop count survive a round trip")
     func groups() throws {
         var names = ByteBuffer()
         NamedGroups.begin(key: 0x0102_0304, hops: 2, in: &names)

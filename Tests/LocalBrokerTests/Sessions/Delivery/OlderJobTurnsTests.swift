@@ -13,7 +13,7 @@ struct OlderJobTurnsTests {
     }
 
     @Test(
-        "a busy share group member takes over one message from offline members per message sent to it, up to 512",
+        "a busy share group member takes over as many messages from offline members as it has received, up to 512",
         arguments: [(20, 1000, 20), (20, 3, 3), (5000, 9000, 512)]
     )
     func aTurnAdmitsAsManyJobsAsTheMemberHasTaken(taken: UInt64, room: Int, expected: Int) {
@@ -25,7 +25,7 @@ struct OlderJobTurnsTests {
         #expect(!turns.isOpen)
     }
 
-    @Test("a share group member still takes over offline members' messages after a reconnect resets its message count")
+    @Test("a share group member still takes over offline members' messages after it reconnects")
     func aNewConnectionCountsFromZero() {
         var turns = OlderJobTurns(sent: 1000, waiting: 2)
         turns.review(sent: 0, room: 10)

@@ -121,7 +121,7 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("the current retained message is sent once more to a subscriber that received an older one after it")
+    @Test("a subscriber that receives an outdated retained message after the current one gets the current one again")
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)
@@ -153,7 +153,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["a", "b"], afterSeconds: 3)
     }
 
-    @Test("a session's ledger distinguishes retained payloads with the same topic and timestamp")
+    @Test("recording a retained message in a session's ledger does not cover another payload with the same timestamp")
     func equalTimestampsInLedger() {
         let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
         var state = SessionState()
@@ -165,7 +165,7 @@ struct RetainedCatchUpTests {
     }
 
     @Test(
-        "the retained store adopts a newer retained message that survives only in a session's queue",
+        "after a failover, a newer retained message in a session's queue is copied to the retained store",
         arguments: ["", "lost"]
     )
     func lostValue(payload: String) throws {
@@ -178,7 +178,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == (payload.isEmpty ? nil : payload))
     }
 
-    @Test("the retained store removes the subscription identifiers from a message that it adopts from a queue")
+    @Test("a retained message that is restored from a session's queue is stored without subscription identifiers")
     func subscriptionIdentifiers() throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)
@@ -188,7 +188,7 @@ struct RetainedCatchUpTests {
         #expect(entry?.withRecord { MessageRecord.read($0).map { Array($0.properties) } } == [0x01, 0x01])
     }
 
-    @Test("the retained store does not adopt messages from a bridge's queue")
+    @Test("a retained deletion in a bridge's queue does not change the retained store")
     func bridgeQueue() throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)
@@ -200,7 +200,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == "stored")
     }
 
-    @Test("a superseded retained will is not delivered, but a later connection's will with the same payload is")
+    @Test("the retained will of a client's older connection is not delivered, but that of its latest connection is")
     func supersededWill() throws {
         let bench = try Bench()
         bench.publish("online", counter: 2)
@@ -229,7 +229,7 @@ struct RetainedCatchUpTests {
         try bench.expect([], afterSeconds: 20)
     }
 
-    @Test("the retained store adopts a message from a session's queue only once all cluster members are reachable")
+    @Test("a retained message is restored from a session's queue only once all cluster members are reachable")
     func unreachableMember() throws {
         let bench = try Bench()
         bench.shard.shared.reconciliation.hasUnreachableMembers.store(true, ordering: .relaxed)

@@ -26,7 +26,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a subscription gets retained messages always, only if it is new, or never, as its Retain Handling says")
+    @Test("Retain Handling decides whether retained messages are sent on every SUBSCRIBE, only on the first, or never")
     func handling() async throws {
         try await TestBroker.run { broker in
             try await broker.connect("p").publish("t", "x", retain: true)
@@ -69,7 +69,7 @@ struct RetainedDeliveryTests {
     }
 
     @Test(
-        "a client with Receive Maximum 2 gets each of 300 retained messages once, even if it reconnects midway"
+        "a client that reconnects partway through 300 retained messages gets them all, and any repeat has DUP set"
     )
     func many() async throws {
         try await TestBroker.run { broker in
@@ -106,7 +106,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a client that unsubscribes while receiving retained messages gets only those that were already queued")
+    @Test("a client that unsubscribes while receiving many retained messages does not get all the remaining ones")
     func unsubscribe() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p", .v311)
@@ -132,7 +132,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a full retained store refuses MQTT 5 QoS 1 and 2 messages; other messages are delivered but not retained")
+    @Test("if the retained store is full, an MQTT 5 retained message with QoS 1 or 2 is refused with Quota Exceeded")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")
@@ -161,7 +161,7 @@ struct RetainedDeliveryTests {
     }
 
     @Test(
-        "a local retained message or deletion supersedes one from a node whose clock is far ahead"
+        "a new retained message or deletion replaces an earlier message from a peer whose clock is a day ahead"
     )
     func behindTheFuture() async throws {
         try await TestBroker.run { broker in

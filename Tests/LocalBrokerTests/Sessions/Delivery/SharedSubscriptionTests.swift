@@ -52,7 +52,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a client in two share groups and with an ordinary subscription receives a message three times")
+    @Test("a client that matches a message through two share groups and an ordinary subscription gets it three times")
     func groupsAndOrdinary() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -113,7 +113,7 @@ struct SharedSubscriptionTests {
     }
 
     @Test(
-        "a share group member's unacknowledged messages go to another member when its session ends",
+        "when a share group member's session ends, its unacknowledged messages go to another member",
         arguments: [true, false]
     )
     func redistributed(isAborted: Bool) async throws {

@@ -71,7 +71,7 @@ struct JobQueueTests {
     }
 
     @Test(
-        "copies of a session that result from a restart or a failover use disjoint ranges of packet identifiers",
+        "after a restart or a failover, each copy of a session uses a different range of packet identifiers",
         arguments: 0..<16 as Range<UInt16>
     )
     func replicas(index: UInt16) {

@@ -17,7 +17,9 @@ struct ReceiptFingerprintTests {
         return set
     }
 
-    @Test("after a reconnect, a PUBREL for a new QoS 2 message marks the exchanges not yet resumed as abandoned")
+    @Test(
+        "if a client reconnects and completes a new QoS 2 exchange, the old ones that it did not resume are abandoned"
+    )
     func abandonedAfterRelease() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -30,7 +32,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("after a reconnect, reusing a QoS 2 identifier for a new message marks the other old exchanges as abandoned")
+    @Test("if a client reconnects and reuses a QoS 2 identifier for a new message, its other exchanges are abandoned")
     func abandonedAfterReuse() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -40,7 +42,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("a session image preserves the fingerprints of QoS 2 messages that await PUBREL")
+    @Test("a migrating session keeps the fingerprints of QoS 2 messages that await PUBREL")
     func migration() throws {
         var state = SessionState()
         state.fingerprints = ReceiptFingerprints([1: 7, 65_535: .max])
@@ -99,7 +101,7 @@ struct ReceiptFingerprintTests {
         #expect(settings.isEmpty)
     }
 
-    @Test("QoS 2 fingerprints stored by 0.6.0 are converted, and malformed or unused ones are deleted")
+    @Test("QoS 2 fingerprints stored by release 0.6.0 are converted, and malformed or unused entries are deleted")
     func earlierFormat() throws {
         var stored = StoredFingerprints()
         for name in ["receipt/1/5", "receipt/1/6", "receipt/2/5", "receipt/1/g9", "receipt/x", "name"] {

@@ -79,7 +79,7 @@ struct SentAtOnceTests {
     }
 
     @Test(
-        "a message in flight always counts towards the queue's size, but stays in memory only if it may be resent",
+        "an in-flight message always counts towards the queue's size, but is kept in memory only if it may be resent",
         arguments: [(false, "t", false), (true, "t", true), (false, "$share/g/t", true)]
     )
     func memory(isPersistent: Bool, filter: String, isHeld: Bool) async throws {
