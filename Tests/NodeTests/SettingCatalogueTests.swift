@@ -37,7 +37,7 @@ struct SettingCatalogueTests {
         )
     }
 
-    @Test("a misspelled name suggests the nearest setting, and an unrelated name suggests none")
+    @Test("the nearest setting is suggested for a misspelled name, but not for an unrelated name")
     func nearest() throws {
         let catalogue = try Self.catalogue()
         #expect(catalogue.nearest(to: "gosip-port") == "gossip-port")

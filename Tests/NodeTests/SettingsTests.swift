@@ -85,7 +85,7 @@ struct SettingsTests {
         #expect(settings.problems == ["nowhere.yaml: No such file or directory"])
     }
 
-    @Test("a conflict between a command-line flag and a value in the settings file is reported")
+    @Test("a --gossip-port off flag is reported as conflicting with a join entry in the settings file")
     func conflict() throws {
         let settings = try Self.settings(["--gossip-port", "off"], file: "join: a")
         #expect(settings.problems.count == 1)
@@ -118,7 +118,7 @@ struct SettingsTests {
         #expect(shown.contains(["anonymous", "nobody", "default"]))
     }
 
-    @Test("command-line words that are not settings are ignored")
+    @Test("reading settings from the command line ignores subcommands, unrelated flags and everything after --")
     func otherWords() throws {
         let settings = try Self.settings(["config", "--check", "--mqtt-port", "0", "--", "--link-port", "5"])
         #expect(settings.sources == ["mqtt-port": .commandLine])

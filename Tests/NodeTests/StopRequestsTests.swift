@@ -29,7 +29,7 @@ struct StopRequestsTests {
         #expect(requests.onSignal(now: Self.seconds(4)) == .abandon)
     }
 
-    @Test("stop signals that reach a node within 100 ms count as one signal")
+    @Test("stop signals that reach a node less than 100 ms apart count as one signal")
     func together() {
         var requests = Self.known
         let now = Self.seconds(1)

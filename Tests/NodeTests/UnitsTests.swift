@@ -31,7 +31,7 @@ struct UnitsTests {
     }
 
     @Test(
-        "an ambiguous or out-of-range duration or size is refused",
+        "a malformed or out-of-range duration or size, such as 1.5h, 1h30m or -5d, is refused",
         arguments: ["", "d", "1.5h", "-5d", "1h30m", "1500ms", "9999999999999999d", "1MBs"]
     )
     func refused(text: String) {

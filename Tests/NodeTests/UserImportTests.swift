@@ -50,7 +50,7 @@ struct ImportPlanTests {
         }
     }
 
-    @Test("an imported role may read only what it could both subscribe to and receive in mosquitto")
+    @Test("an imported role may read only topics for which mosquitto allowed both subscribing and receiving")
     func reading() throws {
         let rules = ["subscribePattern a/#", "publishClientReceive +/b", "publishClientSend w"]
         #expect(try self.convert(rules).roles[1].role == DirectoryRole(read: ["a/b"], write: ["w"]))
@@ -99,7 +99,9 @@ struct ImportPlanTests {
         #expect(!plan.notes.joined().contains("hunter2"))
     }
 
-    @Test("password files of mosquitto and mosquitto-go-auth are imported, except for plain-text passwords")
+    @Test(
+        "users are imported from mosquitto and mosquitto-go-auth password files, but plain-text passwords are omitted"
+    )
     func passwords() throws {
         let plan = try ImportPlan.parse("{id}:\(importHash)\n b:PBKDF2$sha512$\(importHash.dropFirst(3))\nc:hunter2\n")
         #expect(plan.users.map(\.name) == ["{id}", "b", "c"])
@@ -170,7 +172,7 @@ struct DirectoryImporterTests {
     }
 
     @Test(
-        "if an imported role already exists with other rules, its new users are refused and existing ones skipped",
+        "user import refuses a new user whose role already exists on the node with different rules",
         arguments: [false, true]
     )
     func differingRole(isDryRun: Bool) throws {

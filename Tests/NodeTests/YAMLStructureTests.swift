@@ -18,7 +18,7 @@ struct YAMLStructureTests {
     }
 
     @Test(
-        "a structural error in a YAML file is reported with its position",
+        "a YAML error such as an undefined alias, a duplicate key or a second document is reported with its line",
         arguments: [
             ("join: &a [*a]", "f line 1: found undefined alias (column 11)"),
             ("&a\ngossip: *a", "f line 2: found undefined alias (column 9)"),
@@ -57,7 +57,7 @@ struct YAMLStructureTests {
         #expect(try Self.read(yaml).problems == [Self.tooMuch])
     }
 
-    @Test("a YAML key that is made of aliases is refused without expanding them")
+    @Test("a YAML key that is a list of nested aliases is refused without expanding the aliases")
     func bombAsKey() throws {
         let yaml = "? [&a x" + String(repeating: ", &a [*a, *a]", count: 100) + "]\n: 1"
         #expect(try Self.read(yaml).problems == ["f line 1: a key must be a string"])

@@ -4,7 +4,7 @@ import Testing
 @Suite("Finding packets in bytes")
 struct FrameScannerTests {
     @Test(
-        "the packet scanner reads the boundary values of a Remaining Length of one to four bytes",
+        "the packet scanner correctly reads Remaining Length values at the boundaries between field sizes",
         arguments: [
             (0, "30 00"), (127, "30 7F"), (128, "30 80 01"), (16_383, "30 FF 7F"), (16_384, "30 80 80 01"),
             (2_097_151, "30 FF FF 7F"), (2_097_152, "30 80 80 80 01"),
@@ -60,7 +60,7 @@ struct FrameScannerTests {
     }
 
     @Test(
-        "a field that is longer than its packet is refused",
+        "a packet is refused if one of its fields declares a length that extends past the end of the packet",
         arguments: [
             "30 7F FFFF 61", "82 7F 0001 FFFF", "10 7F 0004 4D 51 54 54 05 02 0000 FF FF FF 7F",
             "30 7F 0001 61 FF FF FF 7F",

@@ -7,7 +7,7 @@ import Testing
 /// `DUNLIN_FUZZ_INPUTS` sets how many inputs are tried, `DUNLIN_FUZZ_SEED` where the generator starts.
 @Suite("Corrupt packets")
 struct FuzzTests {
-    @Test("a randomly corrupted packet is either refused or decoded consistently, whatever bytes surround it")
+    @Test("a randomly corrupted packet is refused or decodes to a valid packet, whatever bytes surround it")
     func corrupt() {
         let seed = TestEnvironment.number("DUNLIN_FUZZ_SEED") ?? 20_261_123
         let count = TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(20_000, full: 200_000)

@@ -26,7 +26,7 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("decoding a truncated reference packet asks for more bytes", arguments: GoldenPacket.all)
+    @Test("the decoder waits for more bytes if a reference packet is truncated", arguments: GoldenPacket.all)
     func truncated(_ golden: GoldenPacket) throws {
         for count in 0..<golden.input.count {
             #expect(try decode(Array(golden.input[..<count]), golden.version, from: golden.sender) == nil)
@@ -34,7 +34,7 @@ struct GoldenPacketTests {
     }
 
     @Test(
-        "a reference packet whose Remaining Length is too small is either refused or decoded consistently",
+        "a reference packet whose Remaining Length is too small is either refused or decoded to a valid packet",
         arguments: GoldenPacket.all
     )
     func shortLength(_ golden: GoldenPacket) throws {
@@ -46,7 +46,7 @@ struct GoldenPacketTests {
     }
 
     @Test(
-        "a reference packet with any one byte changed is either refused or decoded consistently",
+        "a reference packet with any one byte changed is either refused or decoded to a valid packet",
         arguments: GoldenPacket.all
     )
     func otherBytes(_ golden: GoldenPacket) {
@@ -62,7 +62,7 @@ struct GoldenPacketTests {
     }
 
     @Test(
-        "a reference packet read with the wrong MQTT version or sender is either refused or decoded consistently",
+        "a reference packet read with the wrong MQTT version or sender is either refused or decoded to a valid packet",
         arguments: GoldenPacket.all
     )
     func otherSides(_ golden: GoldenPacket) {

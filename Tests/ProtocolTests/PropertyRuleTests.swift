@@ -128,7 +128,10 @@ struct PropertyRuleTests {
         }
     }
 
-    @Test("a property given twice is a protocol error unless it may repeat", arguments: places)
+    @Test(
+        "a repeated property is a protocol error, except for User Property and a PUBLISH's Subscription Identifier",
+        arguments: places
+    )
     func repeated(_ place: Place) {
         for sample in Self.samples where place.allowed.contains(sample.identifier) {
             var content = bytes(sample.hex) + bytes(sample.hex)
@@ -149,7 +152,7 @@ struct PropertyRuleTests {
         }
     }
 
-    @Test("a property that extends past the property length is refused", arguments: places)
+    @Test("a packet is refused if a property extends past the packet's declared Property Length", arguments: places)
     func tooLong(_ place: Place) {
         for sample in Self.samples where place.allowed.contains(sample.identifier) {
             let content = bytes(sample.hex)

@@ -60,7 +60,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "a stream of MQTT packets decodes to the same packets in chunks of any size",
+        "a stream of MQTT packets decodes to the same packets whatever the size of the chunks in which it arrives",
         arguments: ProtocolVersion.allCases,
         [1, 2, 7, 1000]
     )
@@ -78,7 +78,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "a CONNECT is encoded and decoded in the version that it states, whichever version the caller passes",
+        "a CONNECT is encoded and decoded in its own MQTT version, even if the caller passes another version",
         arguments: ProtocolVersion.allCases,
         ProtocolVersion.allCases
     )
@@ -113,7 +113,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "a packet above the maximum size is not encoded, and is rejected on decoding before its body arrives",
+        "the encoder refuses a packet above the maximum size, and the decoder refuses it before its body arrives",
         arguments: [11, 0, -1, Int.min]
     )
     func overLimit(_ limit: Int) {

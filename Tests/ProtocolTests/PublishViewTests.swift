@@ -40,7 +40,7 @@ struct PublishViewTests {
         #expect(view.dup && view.retain && view.qos == .atLeastOnce)
     }
 
-    @Test("forwarding a PUBLISH copies its end-to-end properties byte for byte, and omits the others")
+    @Test("a PUBLISH's properties are copied for forwarding without expiry, topic alias and subscription identifiers")
     func forwarded() throws {
         let view = try #require(try publishView(Self.full, .v5, from: .server))
         let kept = bytes("01 01 03 0001 74 08 0003 72 2F 31 09 0002 01 02 26 0001 6B 0001 76")

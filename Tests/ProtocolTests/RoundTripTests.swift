@@ -20,7 +20,7 @@ struct RoundTripTests {
     }
 
     @Test(
-        "the packet scanner finds all of many packets in one buffer, in order",
+        "the packet scanner finds every packet, in order, in a buffer that holds 200 packets",
         arguments: ProtocolVersion.allCases,
         [Sender.client, .server]
     )

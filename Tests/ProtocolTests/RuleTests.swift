@@ -177,7 +177,7 @@ struct RuleTests {
     ]
 
     @Test(
-        "an invalid packet is refused with the reason code and the MQTT requirement that it violates",
+        "the error for an invalid packet has the expected reason code and names the violated MQTT requirement",
         arguments: connect + publish + acknowledgements + requests + others
     )
     func brokenRules(_ example: Mistake) throws {
@@ -199,7 +199,7 @@ struct RuleTests {
         #expect(error.description == "QoS 3 [MQTT-3.3.1-4] at byte 0, 0x81")
     }
 
-    @Test("MQTT 3 accepts a remaining length that is not minimal")
+    @Test("a Remaining Length encoded in more bytes than necessary is accepted in MQTT 3.1.1 but refused in MQTT 5")
     func longLength() throws {
         #expect(mistake("30 83 00 0001 61", .v311) == nil)
         #expect(mistake("C0 80 00", .v311) == nil)

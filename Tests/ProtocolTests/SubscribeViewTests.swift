@@ -31,7 +31,7 @@ struct SubscribeViewTests {
         #expect(found.map(\.retainHandling) == [.doNotSend, .sendIfNew])
     }
 
-    @Test("before MQTT 5, QoS is the only subscription option")
+    @Test("the view of an MQTT 3.1 SUBSCRIBE reads only the QoS from the options byte, and ignores the other bits")
     func earlierVersions() throws {
         let input = bytes("82 06 0001 0001 61 FE")
         let view = try Self.view(input, .v31)
@@ -43,7 +43,7 @@ struct SubscribeViewTests {
         #expect(found.map(\.retainHandling) == [.send])
     }
 
-    @Test("a SUBSCRIBE with an invalid last filter is refused before any filter is returned")
+    @Test("creating the view of a SUBSCRIBE fails if its last subscription has an invalid QoS")
     func lastFilter() throws {
         #expect(throws: ProtocolError.self) { try Self.view(bytes("82 0A 0001 0001 61 00 0001 62 03"), .v311) }
     }

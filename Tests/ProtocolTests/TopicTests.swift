@@ -65,7 +65,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a shared subscription without group or filter is refused",
+        "a shared subscription is invalid if its group or filter is missing or malformed",
         arguments: ["$share/", "$share//a", "$share/g", "$share/g/", "$share/+/a", "$share/g#/a", "$share/g/a#"]
     )
     func badShares(_ filter: String) {
@@ -84,7 +84,7 @@ struct TopicTests {
     }
 
     @Test(
-        "topic filters match the topics that section 4.7 of the MQTT specification says they match",
+        "a topic filter matches the topics that section 4.7 of the MQTT specification requires it to match",
         arguments: [
             ("a", "a"), ("a/b", "a/b"), ("#", "a"), ("#", "a/b/c"), ("#", "/"), ("+", "a"), ("+/+", "/x"), ("/+", "/x"),
             ("sport/tennis/player1/#", "sport/tennis/player1"),

@@ -93,7 +93,7 @@ struct ClusterSimulationTests {
         #expect(stories[0].count > 100 && stories[0] == stories[1])
     }
 
-    @Test("the delivery guarantees hold under random faults", arguments: Self.faultProfiles)
+    @Test("a simulated cluster meets the delivery guarantees under random faults", arguments: Self.faultProfiles)
     func promises(profile: ClusterSimulation.FaultProfile) throws {
         var tally = Tally()
         var failures: [String] = []
@@ -133,7 +133,9 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("a session that migrates while a node dies gets the will of that node's client before its later messages")
+    @Test(
+        "a subscriber that migrates while a publisher's node dies gets the publisher's will before its later messages"
+    )
     func migratesAtDeath() throws {
         for seed in Self.seeds {
             let simulation = try ClusterSimulation(seed: seed, profile: .crashes, migratesAtDeath: true)
@@ -145,7 +147,10 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("no message is lost in a scripted sequence of faults", arguments: Self.scripts)
+    @Test(
+        "a simulated cluster meets the delivery guarantees in each scripted sequence of faults",
+        arguments: Self.scripts
+    )
     func scripted(script: ClusterSimulation.Script) throws {
         let share = script.isLong ? 100 : script == .deathAfterJoin ? 5 : 20
         // Nodes have storage with even seeds. The default tier runs only that configuration.

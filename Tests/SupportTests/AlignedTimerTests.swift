@@ -5,7 +5,7 @@ import Testing
 
 struct AlignedTimerTests {
     @Test(
-        "an aligned timer fires at multiples of its interval, and skips one that is at most half an interval away",
+        "an aligned timer fires at the next multiple of its interval that is more than half an interval away",
         arguments: [(30, 230), (31, 230), (129, 230), (130, 430), (231, 430), (1_425, 1_630)]
     )
     func runsAtMultiplesAndNeverTwiceInARow(now: Int64, expected: Int64) {

@@ -4,7 +4,7 @@ import Testing
 @Suite("Base64")
 struct Base64Tests {
     @Test(
-        "standard and URL-safe base64 are encoded and decoded",
+        "bytes encode to the expected standard and URL-safe base64 text, and decode back unchanged",
         arguments: [
             ([], "", ""), ([0xFB], "+w==", "-w"), ([0xFB, 0xFF], "+/8=", "-_8"), ([0xFB, 0xFF, 0xBF], "+/+/", "-_-_"),
         ] as [([UInt8], String, String)]

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Escaping untrusted text")
 struct EscapedTextTests {
-    @Test("line breaks and terminal control characters are escaped")
+    @Test("line breaks and terminal control characters in untrusted text are replaced with escape sequences")
     func escaped() {
         #expect("sensor 7/ä".escaped == "sensor 7/ä")
         #expect("a\n2026 critical\u{1B}[2J\u{2028}".escaped == "a\\u{a}2026 critical\\u{1b}[2J\\u{2028}")

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("JSON strings")
 struct JSONStringTests {
-    @Test("JSON quoting escapes quotes, backslashes and control characters, optionally with uppercase or short escapes")
+    @Test("quoting a string for JSON escapes its quotation marks, backslashes and control characters")
     func quoted() {
         let text = "\"\\\n\u{1B}/é"
         #expect(text.quotedJSON() == #""\"\\\u000a\u001b/é""#)

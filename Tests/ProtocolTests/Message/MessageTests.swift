@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Messages")
 struct MessageTests {
-    @Test("a message takes 56 bytes, so that a buffer of many is cheap")
+    @Test("a Message value occupies 56 bytes of memory")
     func size() {
         #expect(MemoryLayout<Message>.size <= 56)
         #expect(MemoryLayout<Message>.stride == 56)
@@ -31,7 +31,7 @@ struct MessageTests {
         #expect(second.properties.contentType == "text/html" && second[userProperty: "a"] == "b")
     }
 
-    @Test("messages compare by value, even after properties were set and cleared")
+    @Test("messages with the same contents are equal, even if one had properties that were later cleared")
     func equality() {
         var first = Message("t", "x")
         var second = first
@@ -62,7 +62,7 @@ struct MessageTests {
         #expect(message.properties.userProperties.map(\.name) == ["a", "c", "d"])
     }
 
-    @Test("names of user properties are compared byte by byte, as MQTT does")
+    @Test("user property names that differ only in Unicode normalization are treated as different names")
     func canonicalEquivalence() {
         var message = Message("t", "x")
         message[userProperty: "\u{e9}"] = "composed"

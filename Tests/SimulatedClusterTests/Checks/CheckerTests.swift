@@ -66,7 +66,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker tolerates a QoS 1 duplicate after a node crash only if the first delivery was just before it",
+        "the checker tolerates a QoS 1 duplicate only if the node crashed shortly after the first delivery",
         arguments: [false, true]
     )
     func crash(isEarly: Bool) throws {
@@ -95,7 +95,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker lets a message overtake its client's earlier will only at QoS 0 on a shared subscription",
+        "the checker lets a message overtake its publisher's earlier will only at QoS 0 on a shared subscription",
         arguments: [false, true],
         [false, true]
     )
@@ -110,7 +110,7 @@ struct CheckerTests {
     }
 
     @Test(
-        "the checker tolerates a QoS 2 duplicate after a node without replicas crashes only if PUBREL was pending",
+        "after an unreplicated node crashes, the checker tolerates a QoS 2 duplicate only if PUBREL was pending",
         arguments: [false, true]
     )
     func unfinishedExchange(isUnfinished: Bool) throws {
@@ -173,14 +173,14 @@ struct CheckerTests {
         return tally
     }
 
-    @Test("the checker counts the duplicates of a burst acknowledged just before a crash as one incident")
+    @Test("if messages acknowledged just before a crash are delivered again, the checker counts them as one incident")
     func burst() throws {
         let tally = try self.repeatQueue(secondsBeforeCrash: 0.5)
         #expect(tally.excesses(for: .all) == [])
         #expect(tally.report(for: .all).contains("newSession incidents=1 "))
     }
 
-    @Test("the checker fails a run that delivers a queue again although it was acknowledged well before a crash")
+    @Test("the checker fails a run in which messages acknowledged well before a crash are delivered again")
     func repeatedQueue() throws {
         let excesses = try self.repeatQueue(secondsBeforeCrash: 1.5).excesses(for: .all)
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
@@ -192,7 +192,7 @@ struct CheckerTests {
         #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
     }
 
-    @Test("the checker tolerates one more QoS 1 delivery for each retransmission by the publisher")
+    @Test("if a publisher resends a QoS 1 message once, the checker counts only one duplicate as a retransmission")
     func publisherRetransmission() throws {
         let simulation = try self.simulation(qos: .atLeastOnce)
         simulation.ledger.onResent(0, at: simulation.time.now)

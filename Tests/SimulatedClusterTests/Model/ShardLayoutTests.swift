@@ -34,7 +34,7 @@ struct ShardLayoutTests {
         }
     }
 
-    @Test("inEventLoop is true only for the loop that runs the current task")
+    @Test("inEventLoop is true only for the simulated event loop that runs the current task")
     func currentLoop() {
         let loops = self.makeLoops()
         var seen: [Bool] = []

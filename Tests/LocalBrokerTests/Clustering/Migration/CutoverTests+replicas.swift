@@ -58,7 +58,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("a QoS 2 message from a resumed session is published only after the session is replicated")
+    @Test("after a client resumes its session, its QoS 2 message is not delivered until the session is replicated")
     func awaitsReplica() async throws {
         let replication = TestReplication()
         try await self.run(MemoryStorage(), replication) { broker in

@@ -7,7 +7,7 @@ import Testing
 
 extension CutoverTests {
     @Test(
-        "the stored flag that marks a provisional session as a residual queue is read back unchanged",
+        "a provisional session's residual-queue flag is unchanged after it is stored and read back",
         arguments: [false, true]
     )
     func residualQueueMark(isResidualQueue: Bool) {
@@ -18,7 +18,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "when a residual queue is merged with a provisional session, the provisional session takes precedence",
+        "in a session merge, an ordinary provisional session takes precedence over a residual queue",
         arguments: [false, true]
     )
     func residualQueueYields(isPostponed: Bool) {
@@ -42,7 +42,10 @@ extension CutoverTests {
         #expect(decisions == [true, true, false, false])
     }
 
-    @Test("the unconfirmed messages of a residual queue survive a restart", arguments: [false, true])
+    @Test(
+        "messages in a residual queue that the destination has not confirmed survive a restart of the source",
+        arguments: [false, true]
+    )
     func residualQueueAfterRestart(hasReturned: Bool) async throws {
         let storage = MemoryStorage()
         let configuration = BrokerConfiguration.test { $0.storage = .custom(storage) }

@@ -6,7 +6,7 @@ import Testing
 @testable import LocalBroker
 
 extension CutoverTests {
-    @Test("a message resent while a session migrates from a promoted replica is delivered once")
+    @Test("a resent QoS 2 message is delivered once while its subscriber's session migrates from a promoted replica")
     func sentAgain() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

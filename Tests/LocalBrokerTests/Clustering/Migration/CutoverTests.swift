@@ -65,7 +65,7 @@ struct CutoverTests {
         return payloads
     }
 
-    @Test("the source of a migration disconnects the client and hands over each node's messages up to its marker")
+    @Test("the source of a migration disconnects the client and transfers only messages that precede a node's marker")
     func departs() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -157,7 +157,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("a request to migrate the session of an unknown client or a clean session finds nothing to migrate")
+    @Test("a peer's claim finds no session to migrate if the client is unknown or has a clean session")
     func nothing() async throws {
         try await TestBroker.run { broker in
             #expect(try await self.fence("nobody", at: broker) == nil)

@@ -84,7 +84,7 @@ struct QueuePagingTests {
     }
 
     @Test(
-        "a queue migrated in pages is delivered once, in order, and deleted from storage, even after an interruption",
+        "a queue that migrates in pages is delivered completely and in order, even if a first attempt is interrupted",
         arguments: Interruption.allCases
     )
     func migrates(interruption: Interruption) async throws {
@@ -102,7 +102,7 @@ struct QueuePagingTests {
         }
     }
 
-    @Test("a message that is redirected while two copies of a session are being merged is delivered once")
+    @Test("a message that an outbox redirects twice during a session merge is delivered once")
     func redirectionDuringMerge() async throws {
         try await TestBroker.run { source async throws in
             try await TestBroker.run { target async throws in

@@ -117,7 +117,7 @@ struct SessionImageTests {
     }
 
     @Test(
-        "a session image carries an offline session's expiry and will delay as remaining times"
+        "a session image preserves the time left until session expiry and the will, even if the nodes' clocks differ"
     )
     func offlineDeadlines() throws {
         var state = self.state()
@@ -198,7 +198,7 @@ struct SessionImageTests {
         #expect(self.messages(decoded).map(\.payload) == before.map(\.payload))
     }
 
-    @Test("a truncated session image is rejected, and a corrupt one is rejected or safe to use")
+    @Test("a truncated session image is rejected, and a randomly corrupted one causes no crash")
     func fuzz() throws {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())

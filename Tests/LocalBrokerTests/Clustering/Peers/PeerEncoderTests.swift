@@ -40,7 +40,7 @@ struct PeerEncoderTests {
         return texts
     }
 
-    @Test("messages are encoded for each peer once, in order and with their QoS, even if several routes lead to it")
+    @Test("each message is encoded once per peer and in order, even if several routes lead to the same peer")
     func copies() {
         let driver = Driver()
         for peer: PeerSlot in [5, 0, 5] { #expect(driver.add(1, peer: peer)) }
@@ -55,7 +55,7 @@ struct PeerEncoderTests {
     }
 
     @Test(
-        "a message for a peer never overtakes an earlier one that goes through the outbox",
+        "after a message that it cannot encode, such as a will, the peer encoder declines the rest of the batch",
         arguments: Special.allCases
     )
     func bypass(special: Special) {

@@ -12,7 +12,7 @@ struct PeerPromiseTests {
         try await client.send(.message(topic, "x", .atLeastOnce, retain: retain, id: id))
     }
 
-    @Test("a publisher on any shard is acknowledged once the peer with a persistent subscriber has the message")
+    @Test("a publisher gets PUBACK only after the peer with a persistent subscriber has confirmed the message")
     func persistent() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -28,7 +28,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("a QoS 2 message resent on a new connection is not acknowledged before the peer has it")
+    @Test("a QoS 2 message resent on a new connection gets PUBREC only after the peer has confirmed the original")
     func sentAgain() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -110,7 +110,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("a peer's message for a persistent session is confirmed only after it is stored")
+    @Test("a peer's message for a persistent session is confirmed to the peer only after it is stored")
     func stored() async throws {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {

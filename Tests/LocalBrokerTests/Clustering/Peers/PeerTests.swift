@@ -25,7 +25,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a message is forwarded to a peer at no higher QoS than that of the peer's only matching filter")
+    @Test("a QoS 2 message is forwarded to a peer at QoS 0 if the peer's only matching subscription has QoS 0")
     func qos() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -89,7 +89,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a congested cluster link applies backpressure only to publishers of QoS 1 messages that must cross it")
+    @Test("a congested cluster link pauses a QoS 1 publisher whose messages must cross it, but not other publishers")
     func congestion() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -199,7 +199,7 @@ struct PeerTests {
         await inner.stop()
     }
 
-    @Test("a route observer sees new and removed filters and QoS changes, but not a session changing shards")
+    @Test("a route observer is notified of new filters and QoS changes, but not when a session changes shards")
     func observer() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())

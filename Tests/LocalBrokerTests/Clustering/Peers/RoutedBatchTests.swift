@@ -89,7 +89,7 @@ struct RoutedBatchTests {
         #expect(try await self.deliveries(seed: UInt64(seed), isRouted: true) == direct)
     }
 
-    @Test("a peer's message goes to the subscribers matched in advance, but is matched again if subscriptions changed")
+    @Test("a peer's message that was matched in advance is matched again if local subscriptions have changed since")
     func stale() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

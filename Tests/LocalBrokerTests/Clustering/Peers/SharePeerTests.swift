@@ -32,7 +32,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("a share group's message goes to a local member, or to exactly one peer if there is none")
+    @Test("a share group's message goes to a local member, or to exactly one peer if the group has no local member")
     func ownFirst() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]
@@ -111,7 +111,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "a duplicate of a share group's QoS 2 message is dropped only while the original is in flight",
+        "a repeated QoS 2 message for a share group is dropped only while a member still has the original in flight",
         arguments: [false, true]
     )
     func secondCopy(isFirstClosed: Bool) async throws {
@@ -139,7 +139,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("a message for a group without local members is forwarded to another peer, up to the hop limit")
+    @Test("a peer's message for a share group with no local member is forwarded to another peer, up to the hop limit")
     func passedOn() async throws {
         try await TestBroker.run { broker in
             let from = try await broker.attachPeer("b")
@@ -171,7 +171,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("share group messages that a dead peer did not accept go to other members, or are dropped if there are none")
+    @Test("share group messages that a dead peer never accepted are reassigned to members on another peer")
     func dead() async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("b")

@@ -12,7 +12,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "once one peer has a retained message, PUBACK waits for a stalled peer only if it has a persistent subscriber"
+        "PUBACK for a retained message waits for one peer, but not for a stalled peer without persistent subscribers"
     )
     func stalled() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
@@ -36,7 +36,7 @@ struct StalledPeerTests {
     }
 
     @Test(
-        "a peer's write is enough to acknowledge a retained message, unless the peer has a persistent subscriber"
+        "a retained message is acknowledged once a peer without persistent subscribers reports that it has stored it"
     )
     func written() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in

@@ -122,7 +122,7 @@ struct DeliveryHistoryTests {
         #expect(stored.unusedNames == names)
     }
 
-    @Test("a full delivery history forgets the message streams with the fewest deliveries, but never the stream in use")
+    @Test("a delivery history with too many message streams drops the smallest streams, except the one in use")
     func streams() {
         var history = DeliveryHistory()
         let all: [UInt64] = [1, 2, 3, 4, 5]

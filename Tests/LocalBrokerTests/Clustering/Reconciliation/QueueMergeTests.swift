@@ -64,7 +64,7 @@ struct QueueMergeTests {
         #expect(own.owedReleases.all == [2])
     }
 
-    @Test("merging an outdated replica's queue adds only messages queued after promotion, even if packet IDs wrap")
+    @Test("merging an outdated provisional session adds only the messages queued after its replica was promoted")
     func inherited() {
         let home = SessionHome(node: 7, number: 3)
         var other = SessionState()

@@ -40,7 +40,7 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
-    @Test("a subscription added by a session merge is not assumed to have received messages from before it began")
+    @Test("a subscription that a session merge adds keeps its start position, so it does not cover earlier messages")
     func subscriptionStarts() {
         let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
         let added = FilterKey(Array("b".utf8))
@@ -56,7 +56,7 @@ struct SessionMergeTests {
         #expect(own.subscriptionStarts.precede(message: 6, matching: [added]))
     }
 
-    @Test("restored messages that are only in storage count as possibly sent, despite a gap in packet identifiers")
+    @Test("a session's ledger treats restored messages as possibly sent, even if they are only in storage")
     func restoredTail() {
         var log = SessionQueue()
         for id: UInt16 in [10, 20] {
@@ -79,7 +79,7 @@ struct SessionMergeTests {
         #expect(decisions == [false, true, true, false])
     }
 
-    @Test("a session merge adds the other copy's messages once and in order, unless already queued or acknowledged")
+    @Test("a session merge adds each message from the other copy once, unless it is already queued or acknowledged")
     func model() {
         let all: [UInt64] = Array(UInt64(1)...40)
         for seed in UInt64(0)..<30 {
@@ -110,7 +110,7 @@ struct SessionMergeTests {
     }
 
     @Test(
-        "a session merge treats equal messages without message IDs as duplicates only if one came from a replica",
+        "a session merge deduplicates identical messages without IDs only if the other session came from a replica",
         arguments: [false, true]
     )
     func withoutIdentities(isReplica: Bool) {
@@ -121,7 +121,9 @@ struct SessionMergeTests {
         #expect(added.isEmpty == isReplica)
     }
 
-    @Test("after a merge, PUBREL is due for QoS 2 messages that only the other copy of the session had in flight")
+    @Test(
+        "after a session merge, the broker must send PUBREL for QoS 2 messages that only the other copy had in flight"
+    )
     func releases() {
         var own: SessionState = self.state([1], qos: .exactlyOnce)
         var other: SessionState = self.state([1, 2, 3], qos: .exactlyOnce)
@@ -305,7 +307,7 @@ struct SessionMergeTests {
 
     // MARK: Original sessions
 
-    @Test("a peer that is told that the original of a provisional session has ended remembers this for a limited time")
+    @Test("a node remembers for a limited time that the original of a provisional session has ended")
     func originals() {
         var here = OriginalSessions()
         var peer = OriginalSessions()

@@ -24,7 +24,7 @@ struct ClientChangeTests {
         }
     }
 
-    @Test("the dropped-message callback reports drops in batches, with their client and cause")
+    @Test("the client change callback reports dropped messages in batches, with the client ID and the cause")
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 10 }) { broker in
             let reported = Mutex<[DroppedMessages]>([])
@@ -48,7 +48,7 @@ struct ClientChangeTests {
         }
     }
 
-    @Test("a newline in a client ID is escaped in the text of a client change")
+    @Test("a newline in a client ID is escaped in the description of a client's connect event")
     func escaping() {
         #expect(ClientChange.connected.text(for: "a\nb") == "connected: a\\u{a}b")
     }

@@ -52,7 +52,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("a keep-alive timeout is reported as the reason for the disconnect")
+    @Test("when a client's keep alive expires, the disconnect event gives keep-alive timeout as the reason")
     func silent() async throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let feed = broker.shared.events.open(.clients, FeedBuffer())
@@ -102,7 +102,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("events identify a client by the client ID that the broker assigned to it")
+    @Test("if a client connects with an empty client ID, its connect event has the ID that the broker assigned")
     func assigned() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
@@ -174,7 +174,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("a session that migrates to another node is not reported as ended")
+    @Test("a session that migrates to another node produces no session-ended event")
     func migrated() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)

@@ -29,7 +29,7 @@ struct EventBufferTests {
     }
 
     @Test(
-        "by default, a full event buffer drops the oldest events and gives the reader the number dropped instead",
+        "by default, a full event buffer drops its oldest events and tells the reader how many were dropped",
         arguments: [FeedBuffer.WhenFull.dropOldest, .slowPublishers]
     )
     func oldest(whenFull: FeedBuffer.WhenFull) {
@@ -40,7 +40,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["6"])
     }
 
-    @Test("with dropNewest, a full event buffer drops new events and gives the reader the number dropped instead")
+    @Test("with dropNewest, a full event buffer drops new events and tells the reader how many were dropped")
     func newest() {
         var buffer = EventBuffer(FeedBuffer(count: 2, whenFull: .dropNewest))
         Self.add(1...5, to: &buffer)
@@ -69,7 +69,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["missed: 2", "3"])
     }
 
-    @Test("an event's size includes the will and properties that the client sent")
+    @Test("the memory size of a connect event includes the will and properties of the client's CONNECT")
     func memory() {
         var connect = Connect(version: .v5, clientIdentifier: "a")
         connect.will = Will(topic: "t", payload: [UInt8](repeating: 0, count: 10_000))

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Reading events")
 struct EventReaderTests {
-    @Test("a slow event reader loses the oldest events and gets their count, without blocking the broker")
+    @Test("a slow event reader does not block the broker, but loses the oldest events and is told how many")
     func slow() async throws {
         try await TestBroker.run { broker in
             let events = broker.broker.events(.connected, buffer: FeedBuffer(count: 2))
@@ -28,7 +28,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("the event sequence ends after its last event when the broker stops")
+    @Test("when the broker stops, an event reader gets the buffered events and then its sequence ends")
     func end() async throws {
         let broker = try await Broker.start(configuration: .test())
         let events = broker.events()

@@ -104,7 +104,7 @@ struct MessageEventTests {
 
     // MARK: Dropped messages
 
-    @Test("dropped messages are reported with their count and cause")
+    @Test("messages dropped because of a full queue or their size produce events with the count and the cause")
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 2 }) { broker in
             let events = EventLines(broker.broker.events(.dropped))

@@ -47,7 +47,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("a subscription made for a persistent session survives a restart")
+    @Test("a subscription made on behalf of a client with a persistent session survives a broker restart")
     func stored() async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }

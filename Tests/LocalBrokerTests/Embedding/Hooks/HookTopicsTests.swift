@@ -9,7 +9,7 @@ struct HookTopicsTests {
     }
 
     @Test(
-        "a hook applies to a topic if any of its filters matches",
+        "a hook applies to a topic only if one of the hook's topic filters matches the topic",
         arguments: [
             (["orders/#"], "orders/1", true), (["orders/#"], "orders", true), (["orders/#"], "order", false),
             (["a", "b/+"], "b/c", true), (["a", "b/+"], "b/c/d", false), (["a", "b/+"], "a", true), ([], "a", false),

@@ -89,7 +89,7 @@ struct PublishHookTests {
     }
 
     @Test(
-        "the publish hook can change topic, payload, properties and QoS, and the publisher's QoS flow is unaffected",
+        "subscribers receive a message with the topic, payload, properties and QoS that the publish hook set",
         arguments: [0, 1]
     )
     func changes(form: Int) async throws {
@@ -147,7 +147,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("if the publish hook throws, an MQTT 3 client is disconnected, and the hook runs again when it resends")
+    @Test("if the publish hook throws, an MQTT 3 client is disconnected and can resend its messages after reconnecting")
     func errorInMQTT3() async throws {
         let hasFailed = Atomic(false)
         let hook = PublishHook { _, _ in
@@ -261,7 +261,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("the manual's example hooks work as described")
+    @Test("the manual's example hooks refuse a subscription to # and an oversized order, and drop a sold-out order")
     func examples() async throws {
         struct Stock {
             func isSoldOut(_ topic: String) async throws -> Bool { topic == "orders/pears" }

@@ -86,7 +86,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("if the subscribe hook rewrote a filter, the client unsubscribes with the original, even after reconnecting")
+    @Test("a client can unsubscribe with its original filter after the subscribe hook has rewritten that filter")
     func changedName() async throws {
         try await self.run { broker in
             let publisher = try await broker.connect("p")
@@ -121,7 +121,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("topic limits apply to a filter that the subscribe hook has rewritten")
+    @Test("a subscription is refused if the subscribe hook rewrites its filter to exceed the limit on topic levels")
     func limits() async throws {
         try await self.run(levels: 1) { broker in
             let client = try await broker.connect("c")

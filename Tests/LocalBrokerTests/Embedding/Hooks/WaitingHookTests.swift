@@ -127,7 +127,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("messages pass an asynchronous publish hook and are delivered even if the client closes immediately")
+    @Test("with an asynchronous publish hook, messages are delivered even if their publisher disconnects at once")
     func closedAtOnce() async throws {
         let hook = PublishHook { _, _ in
             await Task.yield()
@@ -147,7 +147,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("a large burst that passes the publish hook reaches all of many subscribers in order")
+    @Test("a burst of 600 messages that the publish hook accepts reaches each of 60 subscribers in order")
     func manyReceivers() async throws {
         let hook = PublishHook { _, _ in .accept }
         try await TestBroker.run(.hooked { $0.hooks.publish = hook }) { broker in
@@ -168,7 +168,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("the broker stops although a hook hangs")
+    @Test("the broker can stop while a call to the publish hook hangs")
     func stops() async throws {
         let gate = HookGate()
         let record = HookRecord()
@@ -211,7 +211,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "if the publish hook never returns for a message, only that message fails and other clients continue",
+        "if the publish hook hangs on a message, that message times out and other clients can still publish",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func hangs(version: ProtocolVersion) async throws {

@@ -32,7 +32,7 @@ struct WillHookTests {
     ]
 
     @Test(
-        "a will is published as the publish hook changed it, or not at all if the hook dropped it",
+        "the publish hook can change a client's will, or drop it so that it is never published",
         arguments: [0, 1]
     )
     func wills(form: Int) async throws {

@@ -52,7 +52,7 @@ struct FeedQueueTests {
         }
     }
 
-    @Test("an in-process subscriber's queue accepts a message over its byte limit, but holds nothing else with it")
+    @Test("an in-process subscriber's queue holds a message larger than its byte limit only as its sole message")
     func large() {
         for whenFull in [FeedBuffer.WhenFull.dropOldest, .dropNewest] {
             var queue = FeedQueue(FeedBuffer(bytes: 3, whenFull: whenFull))

@@ -55,7 +55,7 @@ struct LocalEncoderTests {
         }
     }
 
-    @Test("an in-process message survives encoding, except for its connection-specific properties")
+    @Test("encoding and decoding an in-process message removes only its topic alias and subscription identifiers")
     func roundTrip() {
         var message = Message("a/b/c/d", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text/plain"

@@ -26,7 +26,7 @@ struct LocalInboxTests {
         return texts
     }
 
-    @Test("a shard's inbox merges an in-process publisher's consecutive batches, except those whose result is awaited")
+    @Test("a shard's inbox merges consecutive batches from one in-process publisher, unless a caller awaits the result")
     func joining() async {
         let inbox = LocalInbox()
         for (text, publisher, waits) in [

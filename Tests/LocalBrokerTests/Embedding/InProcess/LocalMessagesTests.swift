@@ -17,7 +17,7 @@ struct LocalMessagesTests {
         return texts
     }
 
-    @Test("an in-process subscription receives messages from all shards once each, with payload and properties")
+    @Test("an in-process subscription receives messages from clients on every shard, with payload and properties")
     func clients() async throws {
         try await TestBroker.run { broker in
             var messages = try await broker.broker.messages(matching: "a/#", "a/b", "+/b", "a/b").makeAsyncIterator()
@@ -37,7 +37,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("an in-process subscription first receives each matching retained message once")
+    @Test("a new in-process subscription receives each matching retained message once, before any live message")
     func retained() async throws {
         try await TestBroker.run { broker in
             let count = 300
@@ -172,7 +172,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("an in-process subscription ends after its last message when the broker stops")
+    @Test("when the broker stops, an in-process subscription delivers its buffered messages and then ends")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let messages = try await broker.messages(matching: "#")

@@ -117,7 +117,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a batch of in-process messages is published up to its first invalid message")
+    @Test("if an in-process batch contains an invalid message, only the messages before that one are published")
     func wrongOne() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -159,7 +159,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("in-process publishing waits for storage, and throws if the write fails")
+    @Test("an in-process publish for a persistent subscriber waits until it is stored, and throws if the write fails")
     func storage() async throws {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {
@@ -189,7 +189,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("an in-process message waits while a peer's link is congested, and is sent even if the broker stops")
+    @Test("an in-process message waits for a congested link, and is sent when the link clears or the broker stops")
     func congestion() async throws {
         for stops in [false, true] {
             try await TestBroker.run { broker in
@@ -237,7 +237,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("congestion on any shard applies backpressure to in-process publishing until it clears")
+    @Test("in-process publishing is paused while any shard reports a congested link, and resumes when the link clears")
     func stalls() async throws {
         try await TestBroker.run { broker in
             let (shards, congested) = (broker.broker.shards, broker.broker.shared.congestedPeers)
