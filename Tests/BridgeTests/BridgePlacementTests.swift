@@ -68,7 +68,9 @@ struct PlacementDriver {
 
 @Suite("Placement of a bridge")
 struct BridgePlacementTests {
-    @Test("an unstarted bridge is started first by the node that stores its session, then by other nodes in name order")
+    @Test(
+        "the node that stores a bridge's session gets the first turn to start it, and the others follow in name order"
+    )
     func turns() {
         let rows: [(PlacementReport, [String: PlacementReport?], Int)] = [
             (.standby, [:], 0),
@@ -113,14 +115,16 @@ struct BridgePlacementTests {
         node.expect(.start, after: restarts ? 3 : 60, ["a": nil])
     }
 
-    @Test("a node whose bridge another node took over waits before restarting it, even if no node seems to run it")
+    @Test(
+        "after losing a bridge to another node, a node waits before restarting it, even if no peer reports running it"
+    )
     func displaced() {
         var node = PlacementDriver()
         node.placement.onDisplaced(now: node.now)
         node.expect(.start, after: 1, ["z": .standby])
     }
 
-    @Test("after a bridge has failed for 30 s, a standby node takes it over only if it can reach the remote broker")
+    @Test("after a bridge has been failing for 30 s, a standby node takes over only if it can reach the remote broker")
     func failedModem() {
         var node = PlacementDriver()
         node.expect(nil, after: 10, ["a": .failing(29)])
@@ -153,7 +157,7 @@ struct BridgePlacementTests {
         node.expect(nil, after: 7, ["a": .failing(30)])
     }
 
-    @Test("a failing bridge retries once when a standby node reports that it can reach the remote broker")
+    @Test("a failing bridge makes one extra connection attempt when a standby node can reach the remote broker")
     func retry() {
         var node = PlacementDriver(own: .failing(40))
         let standby = PlacementReport.standby.with { $0.reachesRemote = true }

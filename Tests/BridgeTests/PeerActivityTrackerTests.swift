@@ -4,7 +4,7 @@ import Testing
 
 @Suite("What a node knows about other users of a bridge's remote session")
 struct PeerActivityTrackerTests {
-    @Test("an unreachable member that is not allowed to run a bridge is not suspected of using its remote session")
+    @Test("a bridge assumes that an unreachable node cannot use its remote session if that node may not run the bridge")
     func excluded() {
         var node = PlacementDriver()
         node.poll(["excluded": PlacementReport()])
@@ -13,7 +13,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity == PeerActivity())
     }
 
-    @Test("a member once proven dead is not suspected of using a bridge's remote session until it has restarted")
+    @Test("a bridge assumes that a node that was proven dead cannot use its remote session until that node restarts")
     func provenDeath() {
         var node = PlacementDriver()
         node.poll(["a": .active])
@@ -34,7 +34,7 @@ struct PeerActivityTrackerTests {
     }
 
     @Test(
-        "a bridge assumes that an unreachable member may use its remote session until it returns or is forgotten",
+        "a bridge assumes that an unreachable node may use its remote session until that node returns or is forgotten",
         arguments: [false, true]
     )
     func partition(returns: Bool) {
@@ -54,7 +54,7 @@ struct PeerActivityTrackerTests {
     }
 
     @Test(
-        "after a node restarts, its bridge assumes that previously known members may use the remote session",
+        "after a restart, a bridge still knows of its former peers, and treats them as unreachable unless they left",
         arguments: [false, true]
     )
     func stored(hasLeft: Bool) {

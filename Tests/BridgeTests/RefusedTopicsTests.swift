@@ -15,7 +15,7 @@ final class RefusedTopicsTests {
         self.topics.withholds(topic: [topic], payloadBytes: bytes, now: .distantPast + .seconds(seconds))
     }
 
-    @Test("after two messages on a topic cause disconnects, a bridge pauses that topic except for smaller messages")
+    @Test("after two messages on a topic cause disconnects, a bridge temporarily sends only smaller messages on it")
     func pauses() {
         self.identify()
         #expect(!self.withholds())

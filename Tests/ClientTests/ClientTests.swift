@@ -276,7 +276,7 @@ struct ClientTests {
         }
     }
 
-    @Test("concurrent MQTT requests from one client each get their own response")
+    @Test("when a client sends many MQTT 5 requests concurrently, each request gets its own response")
     func requests() async throws {
         try await TestServer.run { server in
             try await MQTTClient.withClient(server.client("asking")) { requester in
@@ -339,7 +339,7 @@ struct ClientTests {
         }
     }
 
-    @Test("the client sends manual acknowledgements in message order, even if the application makes them out of order")
+    @Test("if the application acknowledges messages out of order, the client still sends the PUBACKs in message order")
     func manual() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")

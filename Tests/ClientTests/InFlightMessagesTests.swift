@@ -31,7 +31,7 @@ struct InFlightMessagesTests {
         #expect(messages.sentCount == 0)
     }
 
-    @Test("a client that restores messages in flight after an identifier wraparound does not reuse their identifiers")
+    @Test("a client does not reuse the packet identifiers of restored in-flight messages, even after a wraparound")
     func restored() {
         let stored: [UInt16] = [1, 3, 2]
         var messages = InFlightMessages()

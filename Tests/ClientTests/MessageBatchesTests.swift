@@ -13,7 +13,7 @@ struct MessageBatchesTests {
     }
 
     @Test(
-        "a client's message batches keep their order and count through random appends, drops and pops",
+        "a client's batches of received messages keep the right order and count after random additions and removals",
         arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...20)
     )
     func order(seed: UInt64) {

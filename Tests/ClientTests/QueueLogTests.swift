@@ -118,7 +118,7 @@ struct QueueLogTests {
         }
     }
 
-    @Test("a client that crashes at any byte of a disk queue write delivers QoS 1 at least once and QoS 2 exactly once")
+    @Test("a crash at any byte of a client's disk queue write loses no message and duplicates no QoS 2 message")
     func truncated() throws {
         var complete = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
         let count = try complete.run()

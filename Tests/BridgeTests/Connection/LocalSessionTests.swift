@@ -44,7 +44,9 @@ struct LocalSessionTests {
 
     private let table = Table()
 
-    @Test("a bridge that reconnects with unchanged rules stores nothing and resends no retained messages")
+    @Test(
+        "a bridge that reconnects with unchanged rules keeps its local subscriptions and resends no retained messages"
+    )
     func aReconnectionStoresNothing() throws {
         try self.table.connect(lost: true)
         self.table.requests = 0
@@ -69,7 +71,10 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: false) == [])
     }
 
-    @Test("a bridge rule that does not queue messages resends its retained messages after a restart", arguments: 0..<3)
+    @Test(
+        "after a restart, a bridge resends the retained messages of rules that do not queue messages",
+        arguments: 0..<3
+    )
     func rulesThatDoNotQueueResendAfterARestart(kind: Int) throws {
         let original = self.table.configuration
         if kind == 0 { self.table.configuration.outgoing[0].qos = .atMostOnce }
@@ -97,7 +102,7 @@ struct LocalSessionTests {
         #expect(Array(self.table.held.keys) == ["$bridge/in/y"])
     }
 
-    @Test("a bridge with a QoS 2 rule sends only after storing that the remote broker has no stale packet identifiers")
+    @Test("a bridge with a QoS 2 rule sends nothing until the pairing of its local and remote sessions is stored")
     func qos2WaitsUntilThePairingIsStored() throws {
         #expect(try self.table.open().maySend)
         self.table.configuration.outgoing[0].qos = .exactlyOnce

@@ -96,7 +96,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.dialect.version == .v311)
     }
 
-    @Test("a bridge's will loses its retain flag and its QoS if the remote broker does not support them")
+    @Test("a bridge retries with an unretained QoS 0 will if the remote broker supports neither retain nor QoS 1")
     func theWillIsWeakenedOnRequest() throws {
         let driver = try Driver { $0.stateTopic = "state" }
         #expect(driver.refuse(.retainNotSupported) == .fallBack)
@@ -105,7 +105,7 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
-    @Test("if the remote broker refuses a CONNECT with a will on the health topic, the bridge omits the will once")
+    @Test("if the remote broker refuses a bridge's CONNECT with a health topic will, the next CONNECT has no such will")
     func aRefusedHealthWillIsOmittedForOneConnection() throws {
         let driver = try Driver { $0.healthTopic = "health" }
         #expect(driver.attempt.hasHealthWill)
@@ -141,7 +141,7 @@ struct RetryScheduleTests {
         #expect(driver.schedule.networkFailingSince == nil)
     }
 
-    @Test("a bridge reconnects quickly after a session takeover only once, and only if its node has reachable peers")
+    @Test("after a session takeover, a bridge takes a long pause, except the first time in a fully connected cluster")
     func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
         #expect(try Driver().end(self.takeover).isLong)
         #expect(try Driver().end(self.takeover, peers: self.partition).isLong)
@@ -158,7 +158,9 @@ struct RetryScheduleTests {
         for count in 1...3 { #expect(driver.end(peers: self.partition).isLong == (count == 3)) }
     }
 
-    @Test("in a network partition, a bridge that suspects a message of causing disconnects retries quickly nine times")
+    @Test(
+        "in a network partition, a bridge takes a long pause only after ten disconnects that a message seems to cause"
+    )
     func theSearchForAMessageIsFastButLimited() throws {
         let driver = try Driver()
         for _ in 1...9 { #expect(driver.end(suspect: true, peers: self.partition).isPause(upTo: 1)) }

@@ -5,7 +5,7 @@ import Testing
 
 struct WebSocketAdviceTests {
     @Test(
-        "a bridge adds advice to the error for a failed WebSocket upgrade only if the error contains none",
+        "a bridge's error for a failed WebSocket upgrade says what to check, and says it only once",
         arguments: [
             ("connection reset by peer", "; check the scheme, port and path in 'to'"),
             ("the server sent no valid response to the WebSocket upgrade; check the port", ""),

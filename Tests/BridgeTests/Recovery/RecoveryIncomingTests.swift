@@ -79,7 +79,7 @@ struct RecoveryIncomingTests {
         }
     }
 
-    @Test("if two nodes have a bridge's session, releasing stale packet identifiers prevents loss of incoming messages")
+    @Test("if two nodes take turns on a bridge's remote session, no incoming QoS 2 message is lost")
     func twoReplicas() {
         let all = Set(0..<Self.count)
         for seed in self.seeds { #expect(Set(self.delivered(seed: seed, replicas: 2)) == all, "seed \(seed)") }

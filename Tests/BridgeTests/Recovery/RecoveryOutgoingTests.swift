@@ -141,7 +141,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "a bridge loses outgoing messages in a network partition only if it does not release stale packet identifiers",
+        "a bridge's PUBRELs for stale packet identifiers prevent the loss of outgoing messages in a network partition",
         arguments: Model.Remote.allCases
     )
     func partition(remote: Model.Remote) {

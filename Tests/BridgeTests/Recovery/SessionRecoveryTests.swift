@@ -46,7 +46,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "on a single node, a bridge sends PUBREL for stale identifiers only if its session is new or dropped messages"
+        "a lone node sends PUBREL for stale identifiers only if the local bridge session is new or has lost messages"
     )
     func singleNode() {
         var bridge = Bridge()
@@ -74,7 +74,7 @@ struct SessionRecoveryTests {
     }
 
     @Test(
-        "a bridge sends PUBREL for all packet identifiers after a partition, unless its connection long outlasted it",
+        "a bridge that lost its connection soon after a partition sends PUBREL for all identifiers when it reconnects",
         arguments: [false, true]
     )
     func proof(outlasts: Bool) {

@@ -19,7 +19,7 @@ import Testing
     }
 
     @Test(
-        "a bridge rule is refused if a filter that it excludes is invalid or outside the rule's own filter",
+        "a bridge rule is refused if one of its exclusion filters is invalid or lies outside the rule's filter",
         arguments: ["a#", "", "debug/#"]
     )
     func anExceptionMustBeAFilterWithinTheRule(filter: String) {

@@ -65,7 +65,7 @@ struct TopicMapTests {
         }
     }
 
-    @Test("two filters overlap exactly if some topic matches both")
+    @Test("two bridge rule filters are reported as overlapping if and only if some topic matches both")
     func overlaps() {
         let topics = self.paths(["a", "ab", "$a"], depth: 3)
         let filters = self.paths(["a", "ab", "$a", "+", "#"], depth: 3).filter { TopicFilter.isValid($0) }

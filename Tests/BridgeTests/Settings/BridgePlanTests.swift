@@ -82,7 +82,7 @@ struct BridgePlanTests {
         try BridgeConfiguration.validate([self.bridge(), self.bridge(to: "hq:1884") { $0.name = "b" }])
     }
 
-    @Test("a bridge's descriptions and validation errors do not reveal passwords or tokens")
+    @Test("printing a bridge's settings or validation errors does not reveal passwords or tokens")
     func secrets() throws {
         let plan = try BridgePlan(self.bridge { ($0.userName, $0.password) = ("u", "hunter2") })
         var text = "\(plan) \(String(reflecting: plan.configuration))"

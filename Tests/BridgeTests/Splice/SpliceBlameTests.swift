@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test(
-        "a bridge gives up on a message suspected of causing disconnects only if the last try promptly causes one",
+        "a bridge gives up on a message that seems to cause disconnects only if one promptly follows its last attempt",
         arguments: [1, 30] as [Int64]
     )
     func rejectsOnlyIfTheLastCloseIsPrompt(lastDelay: Int64) throws {

@@ -24,7 +24,7 @@ struct SpliceCoalescingTests: SpliceSuite {
         #expect(rig.splice.readsLocal)
     }
 
-    @Test("a bridge stops delaying messages for coalescing once all messages in flight are acknowledged")
+    @Test("a bridge stops waiting to coalesce its writes once all messages in flight are acknowledged")
     func theLastAcknowledgementEndsTheWait() throws {
         let rig = try self.rig()
         rig.fromRemote(self.ack(.pubAck, 1))
@@ -33,14 +33,14 @@ struct SpliceCoalescingTests: SpliceSuite {
         #expect(rig.splice.readsLocal)
     }
 
-    @Test("a bridge stops delaying messages for coalescing when an incoming message arrives")
+    @Test("a bridge stops waiting to coalesce its writes when a message arrives from the remote broker")
     func anIncomingMessageEndsTheWait() throws {
         let rig = try self.rig()
         rig.fromRemote(self.message("commands/a", 1))
         #expect(rig.splice.readsLocal)
     }
 
-    @Test("a bridge does not delay occasional messages, large reads or backlogs for coalescing")
+    @Test("a bridge does not wait to coalesce its writes if messages are infrequent, large or part of a backlog")
     func occasionalMessagesLargeReadsAndBacklogsDoNotWait() throws {
         #expect(try self.rig(gap: .milliseconds(10)).splice.readsLocal)
         #expect(try self.rig(size: 16 << 10).splice.readsLocal)

@@ -105,7 +105,9 @@ import Testing
         #expect(rig.notices.last == .subscribed)
     }
 
-    @Test("a bridge pings at the remote broker's keep-alive, and detects an unresponsive broker even while sending")
+    @Test(
+        "a bridge uses the Server Keep Alive, and times out on an unresponsive remote broker even while sending to it"
+    )
     func pingsAtTheServersIntervalAndDetectsSilenceWhileSending() throws {
         let rig = try SpliceRig { $1.remote.properties.serverKeepAlive = 10 }
         rig.advance(.seconds(5))
@@ -135,7 +137,9 @@ import Testing
         #expect(rig.ending == .keepAliveTimeout)
     }
 
-    @Test("a bridge's message on the state topic counts as in flight, and the bridge continues if it is refused")
+    @Test(
+        "a bridge's state topic message counts towards the in-flight window, and its refusal does not stop the bridge"
+    )
     func theStateTopicUsesTheWindowAndMayBeRefused() throws {
         let rig = try SpliceRig(starts: false) {
             $0.stateTopic = "state"
@@ -193,7 +197,7 @@ import Testing
         #expect(rig.toRemote() == [self.state(warning, isWindowFull ? 0 : 32_768), .disconnect(Disconnect())])
     }
 
-    @Test("a bridge that moves to another node omits DISCONNECT if its health warning is too large to replace the will")
+    @Test("if a bridge's health warning is too large to send when it changes nodes, it closes without DISCONNECT")
     func aHandoffKeepsTheHealthWillIfTheWarningIsTooLarge() throws {
         let rig = try SpliceRig {
             $0.healthTopic = "state"

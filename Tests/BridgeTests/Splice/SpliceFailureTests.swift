@@ -16,7 +16,7 @@ import Testing
         #expect(rig.deadLetters == [1, 2, 3])
     }
 
-    @Test("a bridge drops an outgoing message that is too large or has no valid remote topic, and acknowledges it")
+    @Test("a bridge acknowledges but does not forward an outgoing message that is too large or has no valid topic")
     func rejectsMessagesThatCannotBeSent() throws {
         let rig = try SpliceRig {
             $0.service = .aws
@@ -84,7 +84,7 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test("after repeated disconnects, a bridge resends the suspected message only once its ping has been answered")
+    @Test("after repeated disconnects on the same message, a bridge does not resend it while a PINGREQ is unanswered")
     func blamesNoMessageWithoutAPingResponse() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
@@ -98,7 +98,7 @@ import Testing
     }
 
     @Test(
-        "a bridge blames no message for a timeout, network failure, takeover or shutdown, or if it had made progress",
+        "a bridge keeps resending messages after disconnects with other causes, such as timeouts or network failures",
         arguments: ["timeout", "network", "takeover", "shutdown", "progress"]
     )
     func otherEndingsNeverBlameAMessage(cause: String) throws {
@@ -143,7 +143,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test("a bridge does not time out on slow acknowledgements or a slowly arriving packet until progress stops")
+    @Test("a bridge does not time out while acknowledgements or parts of a large packet keep arriving slowly")
     func slowProgressIsNoTimeout() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...4 { rig.fromLocal(self.message("out/a", id, .exactlyOnce)) }

@@ -63,7 +63,7 @@ import Testing
         #expect(rig.received == 1)
     }
 
-    @Test("a message that a full local broker refuses is not acknowledged to the remote broker")
+    @Test("a bridge does not acknowledge an incoming message that the local broker refuses with Quota exceeded")
     func aFullLocalBrokerLeavesTheMessageAtTheRemote() throws {
         let rig = try SpliceRig()
         rig.fromRemote(self.message("commands/a", 1))
@@ -72,7 +72,7 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
-    @Test("a bridge keeps sending outgoing messages for a while after a full local broker refuses an incoming one")
+    @Test("a bridge briefly keeps sending outgoing messages after an incoming one exceeds the local broker's quota")
     func aFullLocalBrokerStillDrainsItsQueue() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 7))

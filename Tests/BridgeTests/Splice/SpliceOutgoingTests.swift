@@ -151,7 +151,7 @@ import Testing
     }
 
     @Test(
-        "a bridge does not exceed the service's message and byte rates in any second",
+        "a bridge does not exceed a cloud service's message and byte rate limits in any second",
         arguments: [(1, 100), (20_000, 26)]
     )
     func noSecondExceedsTheRates(size: Int, limit: Int) throws {
@@ -167,7 +167,7 @@ import Testing
         #expect(rig.sent == 3 * limit)
     }
 
-    @Test("a bridge stops reading from one broker while its socket to the other is full, but always reads from one")
+    @Test("a bridge stops reading from one broker while its socket to the other is full, but never stops reading both")
     func aFullSocketPausesTheOtherSideButNeverBoth() throws {
         let rig = try SpliceRig()
         rig.setWritable(remote: false)

@@ -9,7 +9,7 @@ import Testing
     static let codes: [ReasonCode] = [.notAuthorized, .unspecifiedError, .quotaExceeded]
 
     @Test(
-        "if the remote broker refuses everything for a while, a bridge loses and reorders no message",
+        "if the remote broker refuses all messages for a while, a bridge later delivers them all in order",
         arguments: codes + [.messageRateTooHigh],
         [1, TestEnvironment.scaled(50, full: 1_500)]
     )
@@ -55,7 +55,7 @@ import Testing
         #expect(model.queue.isEmpty && model.connections == 1)
     }
 
-    @Test("a bridge sends the next message after a refused one at once, and gives up on the refused one only then")
+    @Test("a bridge keeps a refused message until the remote broker accepts a later one, which is sent without delay")
     func aLoneRefusedMessageWaitsForAnotherWithoutDelayingIt() throws {
         let model = try QueueModel()
         model.remote = { $0 == 1 ? .refuse(.notAuthorized) : .accept }
@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test(
-        "messages that make the remote broker close the connection are found and become dead letters",
+        "a bridge moves messages that make the remote broker disconnect to the dead-letter queue, and sends the rest",
         arguments: [1...1, 9...9, 20...20, 5...40] as [ClosedRange<UInt16>],
         [true, false]
     )
@@ -119,7 +119,7 @@ import Testing
     }
 
     @Test(
-        "a bridge gives up on a message that the remote broker ignores only if other messages are acknowledged",
+        "a bridge gives up on an unacknowledged message only if the remote broker acknowledges other messages",
         arguments: [true, false]
     )
     func anIgnoredMessageIsBlamedOnlyIfOthersAreAcknowledged(acceptsOthers: Bool) throws {

@@ -74,7 +74,7 @@ import Testing
         #expect(self.subscription(rig)?.subscriptions.map(\.retainHandling) == [.send])
     }
 
-    @Test("a PINGRESP confirms only the retained QoS 0 messages that the bridge sent before its PINGREQ")
+    @Test("on PINGRESP, a bridge treats only the retained QoS 0 messages that it sent before the PINGREQ as delivered")
     func aPingConfirmsOnlyTheRetainedMessagesBeforeIt() throws {
         let rig = try SpliceRig()
         rig.retainedNotices = []

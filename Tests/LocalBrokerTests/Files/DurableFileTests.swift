@@ -20,7 +20,7 @@ struct DurableFileTests {
         }
     }
 
-    @Test("a write at an offset does not move the position of sequential writes")
+    @Test("writing to a file at an explicit offset does not change where the next sequential write goes")
     func writes() async throws {
         try await TemporaryDirectory.with { directory in
             let file = open("\(directory)/draft", O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
@@ -50,7 +50,10 @@ struct DurableFileTests {
         }
     }
 
-    @Test("two file locks can be held at the same time only if both are shared", arguments: [false, true])
+    @Test(
+        "two locks on the same file can be held at the same time only if both are shared locks",
+        arguments: [false, true]
+    )
     func locks(isShared: Bool) async throws {
         try await TemporaryDirectory.with { directory in
             let first = open(directory, O_RDONLY | O_CLOEXEC)

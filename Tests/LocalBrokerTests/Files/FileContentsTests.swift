@@ -14,7 +14,7 @@ import Darwin
 @Suite("Reading special files")
 struct FileContentsTests {
     @Test(
-        "an unreadable file is reported with the cause",
+        "the error for a file that cannot be read states the cause",
         arguments: [
             ("/", "Is a directory"), ("/no such file", "No such file"), ("/dev/zero", "larger than 100000 bytes"),
         ]
@@ -37,7 +37,7 @@ struct FileContentsTests {
         }
     }
 
-    @Test("a pipe is read to its end, even if its writer opens it later")
+    @Test("a named pipe is read to its end, even if the writer opens it after the reader")
     func pipe() async throws {
         try await self.withPipe { path in
             let writer = Thread {
@@ -52,7 +52,7 @@ struct FileContentsTests {
         }
     }
 
-    @Test("an empty pipe is an error and does not block the reader")
+    @Test("reading a named pipe fails instead of blocking if the writer closes it without writing")
     func emptyPipe() async throws {
         try await self.withPipe { path in
             let writer = Thread { close(open(path, O_WRONLY)) }

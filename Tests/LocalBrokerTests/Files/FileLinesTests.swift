@@ -6,7 +6,9 @@ import Testing
 
 @Suite("The lines of a file")
 struct FileLinesTests {
-    @Test("only Unicode newlines end a text file's lines, and only Unicode whitespace is trimmed from them")
+    @Test(
+        "a text file is split into lines only at Unicode newlines, and only Unicode whitespace is trimmed from a line"
+    )
     func unicode() {
         for code in UInt32(1)...0x3100 {
             guard let scalar = Unicode.Scalar(code) else { continue }

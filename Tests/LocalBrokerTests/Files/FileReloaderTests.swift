@@ -65,7 +65,7 @@ struct FileReloaderTests {
         }
     }
 
-    @Test("a forced reload reads an unchanged file, and an invalid file is not retried until it changes")
+    @Test("a forced reload reads an unchanged file, and an invalid file is loaded once it has been corrected")
     func always() throws {
         try self.run { reloader, path, read in
             reloader.check(always: true)

@@ -60,7 +60,7 @@ struct FileTextTests {
         }
     }
 
-    @Test("arbitrary bytes decode without a crash, to at most one character per byte")
+    @Test("decoding arbitrary bytes as a text file never crashes, and yields at most one character per byte")
     func anything() {
         var generator = SplitMix64(seed: 7)
         let bytes: [UInt8] = [0, 0x0A, 0x0D, 0x41, 0xBB, 0xBC, 0xBF, 0xC3, 0xD8, 0xED, 0xEF, 0xFE, 0xFF]

@@ -78,7 +78,7 @@ struct PEMFileTests {
         return block("EC PARAMETERS", curve) + block("EC PRIVATE KEY", key)
     }
 
-    @Test("a TLS chain starts with the private key's certificate and its issuer, whatever their order in the file")
+    @Test("a loaded TLS chain starts with the certificate that matches the private key, wherever it is in the file")
     func chain() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -124,7 +124,7 @@ struct PEMFileTests {
         ("", "expected a line like '-----BEGIN PRIVATE KEY-----'"),
     ]
 
-    @Test("an unusable TLS private key is reported with its file and the cause", arguments: wrongKeys)
+    @Test("the error for an unusable TLS private key names the file and the cause", arguments: wrongKeys)
     func wrongKey(text: String, reason: String) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")

@@ -148,7 +148,7 @@ struct SavedFileTests {
     }
 
     @Test(
-        "an invalid JWT key set is reported with the cause",
+        "the error for an invalid JWT key set states the cause",
         arguments: [
             ("{\"error\": \"not found\"}", "'keys' is missing"),
             ("{\"keys\": [{\"kty\": \"EC\"", "the JSON is invalid"),

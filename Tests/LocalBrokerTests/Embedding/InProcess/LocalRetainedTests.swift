@@ -34,7 +34,7 @@ struct LocalRetainedTests {
         }
     }
 
-    @Test("a retained message is found by its exact topic, with its properties")
+    @Test("an embedding application can look up a retained message by its exact topic, and gets its properties too")
     func one() async throws {
         try await TestBroker.run { broker in
             var message = Message("a/b", "x", qos: .atLeastOnce, retain: true)

@@ -24,7 +24,9 @@ struct LocalSendTests {
         }
     }
 
-    @Test("direct QoS 1 and 2 messages are queued for an offline client with a persistent session")
+    @Test(
+        "QoS 1 and 2 messages sent to one client ID are queued if that client is offline and has a persistent session"
+    )
     func offline() async throws {
         try await TestBroker.run(.test { $0.storage = .custom(MemoryStorage()) }) { broker in
             try await broker.connect("kept", isPersistent: true).disconnect()
@@ -59,7 +61,7 @@ struct LocalSendTests {
         }
     }
 
-    @Test("a direct message with an invalid topic is refused")
+    @Test("a message sent to one client ID is refused if its topic contains a wildcard")
     func wrong() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.connect("a")

@@ -15,7 +15,7 @@ import Darwin
 
 @Suite("A listener that runs out of file descriptors")
 struct AcceptPauseTests {
-    @Test("an accept error identifies the exhausted resource and the limit to raise")
+    @Test("if accept() fails for lack of a resource, the error names the resource and the limit to raise")
     func shortages() {
         #expect(AcceptShortage(EMFILE) == .filesOfProcess)
         #expect(AcceptShortage(ENFILE) == .filesOfSystem)
@@ -34,7 +34,7 @@ struct AcceptPauseTests {
         #expect(AcceptShortage.isNew(after: begin, now: begin + .seconds(61)))
     }
 
-    @Test("the listener pauses after an accept error, and then accepts the waiting client")
+    @Test("a listener that runs out of file descriptors pauses, and then accepts the waiting client")
     func rest() async throws {
         let accepted = Mutex(0)
         let group = MultiThreadedEventLoopGroup.singleton

@@ -22,7 +22,7 @@ struct ConnectionLimitTests {
         return (client, response.reason)
     }
 
-    @Test("beyond the connection limit, clients get 0x89 (code 3 in MQTT 3) until a connection closes")
+    @Test("at the connection limit, new clients are refused with Server busy until a connection closes")
     func inAll() async throws {
         try await TestBroker.run(.test { $0.maximumConnections = 2 }) { broker in
             let first = try await broker.connect("a")
@@ -55,7 +55,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("far beyond the connection limit, new sockets are closed at once, and closed sockets no longer count")
+    @Test("if too many sockets beyond the connection limit are waiting to be refused, a new one is closed at once")
     func unheard() async throws {
         try await TestBroker.run(.test { $0.maximumConnections = 1 }) { broker in
             _ = try await broker.connect("a")
@@ -94,7 +94,7 @@ struct ConnectionLimitTests {
         #expect((origins[0] == origins[1]) == isSame)
     }
 
-    @Test("clients that exceed the listener's connect rate wait, and are all served")
+    @Test("clients that connect faster than the listener's connect rate limit are all accepted eventually")
     func rate() async throws {
         try await TestBroker.run(
             .test { $0.listeners[0].connectRate = .init(perSecond: 100, burst: 1) }
@@ -109,7 +109,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("a listener accepts a burst at once, and then clients at its configured rate")
+    @Test("a rate-limited listener accepts an initial burst of clients at once, and the rest at the configured rate")
     func pace() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let backlog = Backlog()

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Memory budget")
 struct MemoryBudgetTests {
-    @Test("offline queues share an eighth of the memory high-water mark")
+    @Test("the queues of offline clients share a budget of one eighth of the memory high-water mark")
     func queues() {
         #expect(MemoryBudget(markBytes: 128 << 20).queueBytes(sessions: 2_048) == 8_192)
         #expect(MemoryBudget(markBytes: 0).queueBytes(sessions: 2_048) == .max)

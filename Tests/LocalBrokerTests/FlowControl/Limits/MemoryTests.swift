@@ -22,7 +22,9 @@ struct MemoryGovernorTests {
         #expect(governor.level == MemoryGovernor.levelMax)
     }
 
-    @Test("the memory pressure level falls slowly below 3/4 of the high-water mark, and faster below half")
+    @Test(
+        "the memory pressure level falls slowly when usage is below 3/4 of the high-water mark, and faster below half"
+    )
     func fall() {
         var governor = MemoryGovernor(markBytes: 1000)
         let levels = self.directives(&governor, [1001, 875, 750, 749, 500, 800, 499, 499, 0, 0]).map(\.level)
@@ -35,14 +37,14 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("new clients are refused once memory usage nears the high-water mark, until it falls below 7/8 of the mark")
+    @Test("new clients are refused when memory usage nears the high-water mark, and accepted again below 7/8 of it")
     func refusal() {
         var governor = MemoryGovernor(markBytes: 1000)
         let refuses = self.directives(&governor, [900, 938, 939, 900, 875, 874, 938, 1001]).map(\.refuses)
         #expect(refuses == [false, false, true, true, true, false, false, true])
     }
 
-    @Test("entering and leaving memory pressure are reported once each")
+    @Test("the start and the end of a period of memory pressure are each reported once")
     func changes() {
         var governor = MemoryGovernor(markBytes: 1000)
         let changes = self.directives(&governor, [500, 876, 1001, 870, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1001]).map(\.change)
@@ -86,7 +88,7 @@ struct MemoryGovernorTests {
 
 @Suite("The process's memory usage and limit")
 struct ProcessMemoryTests {
-    @Test("the memory limits of all enclosing cgroups are considered, in v1 and v2")
+    @Test("the memory limit is looked up in the process's cgroup and all its ancestors, in cgroup v1 and v2")
     func files() {
         let text = "9:name=systemd:/\n5:cpu,memory:/a\n0::/b/c\nnonsense\n"
         #expect(

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The cores that the process may use")
 struct ProcessorCoresTests {
-    @Test("the usable core count is the smallest CPU quota, capped by the CPU affinity")
+    @Test("the number of usable cores is the minimum of the cgroup CPU quotas and the cores in the CPU affinity mask")
     func count() {
         #expect(ProcessorCores.count(allowed: 8, quotas: []) == 8)
         #expect(ProcessorCores.count(allowed: 8, quotas: [6, 2, 4]) == 2)
@@ -12,7 +12,7 @@ struct ProcessorCoresTests {
     }
 
     @Test(
-        "a cgroup CPU quota is rounded down to whole cores, but to at least one",
+        "a cgroup CPU quota is rounded down to whole cores, with a minimum of one core",
         arguments: [
             ("400000 100000\n", 4), ("250000 100000\n", 2), ("50000 100000\n", 1), ("20000 1000\n", 20),
             // cgroup v1 has the two numbers in separate files.
@@ -34,7 +34,7 @@ struct ProcessorCoresTests {
         #expect(ProcessorCores.allowed(status: status) == cores)
     }
 
-    @Test("the CPU quotas of all enclosing cgroups are considered, in v1 and v2")
+    @Test("the CPU quota is looked up in the process's cgroup and all its ancestors, in cgroup v1 and v2")
     func files() {
         let text = "3:cpu,cpuacct:/a\n0::/system.slice/dunlin.service\n"
         let files = ControlGroups.files(

@@ -76,7 +76,7 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 0) == [true])
     }
 
-    @Test("a client that connects too often within the window is refused for the hold-off time")
+    @Test("a client that connects too often is refused until the configured hold-off time has passed")
     func heldOff() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 1, 2, 3.9, 4, 63.8) == [true, true, true, false, false, false])
@@ -84,13 +84,13 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 63.9, 64, 65, 66) == [true, true, true, false])
     }
 
-    @Test("a client whose connects are spread out over time does not count as flapping")
+    @Test("a client that reconnects repeatedly but stays within the connect rate limit is never refused")
     func slow() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 5, 9, 10, 15, 19, 20) == Array(repeating: true, count: 7))
     }
 
-    @Test("the table that tracks flapping clients is bounded, and evicts expired entries but not blocked clients")
+    @Test("when the table of recent connects per client is full, it evicts expired entries but keeps blocked clients")
     func bounded() {
         var detector = self.detector()
         #expect(self.connects(&detector, "held", at: 0, 0, 0, 0) == [true, true, true, false])

@@ -10,7 +10,7 @@ import Testing
 struct UnauthenticatedClientTests {
     // MARK: Memory
 
-    @Test("an oversized CONNECT is refused from its header alone")
+    @Test("a connection is closed as soon as its CONNECT header announces a size above the limit")
     func connectSize() async throws {
         try await TestBroker.run(.test { $0.maximumConnectSize = 300 }) { broker in
             let wire = try await TestWire(to: broker.address)
@@ -25,7 +25,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("while memory is short, a connection that buffers a large CONNECT is closed")
+    @Test("while memory is short, a connection that has sent part of a large CONNECT is closed")
     func shortMemory() async throws {
         try await TestBroker.run { broker in
             let wire = try await TestWire(to: broker.address)
@@ -58,7 +58,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("the total size of a client's filters is limited, and unsubscribing frees room")
+    @Test("a subscription that exceeds a client's total filter size limit is refused until the client unsubscribes")
     func filterBytes() async throws {
         try await TestBroker.run(.test { $0.maximumSubscriptionBytes = 100 }) { broker in
             let client = try await broker.connect("a")
@@ -75,7 +75,7 @@ struct UnauthenticatedClientTests {
 
     // MARK: The log
 
-    @Test("a client's identifier and filters cannot inject log lines")
+    @Test("newlines in a client's identifier and filters are escaped in the log")
     func forged() async throws {
         let log = LogLines()
         let configuration = BrokerConfiguration.test {
@@ -91,7 +91,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("many denied filters and refused clients do not flood the log")
+    @Test("the number of log lines about denied subscriptions and refused clients is limited")
     func flood() async throws {
         let log = LogLines()
         let configuration = BrokerConfiguration.test {
@@ -118,7 +118,7 @@ struct UnauthenticatedClientTests {
 
     // MARK: Responses
 
-    @Test("response information that would be too long for CONNACK is left out")
+    @Test("CONNACK omits the Response Information property if its value would exceed 65,535 bytes")
     func responseInformation() async throws {
         try await TestBroker.run(.test { $0.responseInformation = "answers/%c" }) { broker in
             for (length, isReported) in [(65_527, true), (65_528, false)] {
@@ -129,7 +129,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("the will is not published if a successful CONNACK could not be sent")
+    @Test("the will is not published if a client is refused because CONNACK would exceed its Maximum Packet Size")
     func will() async throws {
         try await TestBroker.run { broker in
             let watcher = try await broker.connect("w")
@@ -143,7 +143,7 @@ struct UnauthenticatedClientTests {
         }
     }
 
-    @Test("unauthorized messages still count in the received statistics and towards the client's rate limit")
+    @Test("unauthorized messages are counted as received, and count towards the client's rate limit")
     func refusedMessages() async throws {
         let configuration = BrokerConfiguration.test {
             $0.systemIntervalSeconds = 0

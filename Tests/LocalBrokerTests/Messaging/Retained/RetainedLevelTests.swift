@@ -37,7 +37,7 @@ struct RetainedLevelTests {
         #expect(self.levels(store, "z", limit: limit).isEmpty)
     }
 
-    @Test("browsing retained topics omits levels with only deleted messages, and finds a topic after 10,000 deletions")
+    @Test("browsing retained topics omits a level whose messages are deleted, and continues past 10,000 deleted topics")
     func deleted() {
         let store = RetainedStore()
         for index in 1...10_000 { store.set("gone/\(index)", "", stamp: UInt64(index)) }

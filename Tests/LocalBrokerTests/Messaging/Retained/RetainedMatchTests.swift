@@ -121,7 +121,7 @@ struct RetainedMatchTests {
         #expect(found.entries.count == 5 || found.next == nil)
     }
 
-    @Test("a retained topic that exists throughout an iteration is returned exactly once, despite other changes")
+    @Test("a paged search returns each retained topic exactly once, even if the store is modified between pages")
     func cursorSurvivesChanges() {
         var generator = SplitMix64(seed: 99)
         let store = RetainedStore()

@@ -26,7 +26,7 @@ struct RetainedPublisherTests {
         }
     }
 
-    @Test("a retained message's truncated publisher field is treated as absent")
+    @Test("if a retained message's publisher field is truncated, the message is read as having no publisher")
     func cut() {
         let bytes = Self.bytes()
         for count in bytes.indices {
@@ -34,7 +34,7 @@ struct RetainedPublisherTests {
         }
     }
 
-    @Test("a retained entry has the same digest with and without its publisher")
+    @Test("a retained message's digest does not depend on whether its publisher is recorded")
     func digests() {
         let entries = [Self.bytes(), []].map { origin in
             Array("a".utf8).withUnsafeBytes { text in

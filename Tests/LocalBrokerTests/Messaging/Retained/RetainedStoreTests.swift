@@ -16,7 +16,7 @@ struct RetainedStoreTests {
         #expect(self.store.bytes == 6)
     }
 
-    @Test("the retained store ignores a message with an earlier timestamp, and a repeat of the current one")
+    @Test("the retained store ignores a message that is older than, or identical to, the topic's current message")
     func earlierLoses() {
         self.store.set("a", "new", stamp: 10)
         #expect(self.store.set("a", "old", stamp: 9) == .superseded)
@@ -47,7 +47,7 @@ struct RetainedStoreTests {
         #expect(self.store.digests(nowMilliseconds: 0) == other.digests(nowMilliseconds: 0))
     }
 
-    @Test("a cleared topic is not returned, and a message with an earlier timestamp does not restore it")
+    @Test("after a retained message is deleted, a message with an earlier timestamp is not retained on its topic")
     func tombstone() {
         self.store.set("a", "x", stamp: 5)
         #expect(self.store.set("a", "", stamp: 6) == .stored)
@@ -61,7 +61,7 @@ struct RetainedStoreTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("clearing a topic without a retained message leaves a tombstone that blocks an older message")
+    @Test("clearing a topic that has no retained message still leaves a tombstone, which blocks an older message")
     func clearUnknown() {
         #expect(self.store.set("a", "", stamp: 6) == .stored)
         #expect(self.store.set("a", "late", stamp: 5) == .superseded)
@@ -93,7 +93,7 @@ struct RetainedLimitTests {
         #expect(store.bytes == 10)
     }
 
-    @Test("the retained store accepts messages from peers up to twice its limits")
+    @Test("the retained store accepts messages from peers until it holds twice its message count limit")
     func peersOverLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 1))
         store.set("a", "1", stamp: 1)
@@ -202,7 +202,7 @@ struct RetainedExpiryTests {
     }
 
     @Test(
-        "a retained tombstone from a peer expires at the peer's deadline, or after the local lifetime if sooner"
+        "a retained tombstone from a peer expires at the earlier of the peer's deadline and the local deadline"
     )
     func tombstonesOfPeers() {
         self.store.set(octets("short"), "", stamp: self.stamp(1), expiry: 5_100, origin: .peer, now: 5_000)
@@ -213,7 +213,7 @@ struct RetainedExpiryTests {
         #expect(self.store.dump == [])
     }
 
-    @Test("a tombstone that has already expired on arrival still clears the topic")
+    @Test("a tombstone that has already expired on arrival still deletes the topic's retained message")
     func lateTombstoneClears() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1))
         #expect(self.store.set(octets("a"), "", stamp: self.stamp(2), expiry: 4_000, now: 5_000) == .stored)
@@ -239,7 +239,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("a retained topic that is updated many times expires at the deadline of its last message")
+    @Test("if a topic's retained message is replaced many times, only the last message's expiry time applies")
     func manyDeadlines() {
         for index in 1...5000 as ClosedRange<UInt64> {
             self.store.set(octets("a"), "x", stamp: self.stamp(index), expiry: 1_000_000 + index)

@@ -29,7 +29,7 @@ struct RoutingChangeTests {
         self.log.listen(to: self.table)
     }
 
-    @Test("the routing table reports a route change only when a filter gains its first or loses its last subscriber")
+    @Test("the routing table notifies observers of a filter's first and last subscriber, but not of those in between")
     func firstAndLast() {
         self.table.apply([.add("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0)])
@@ -40,7 +40,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", nil)])
     }
 
-    @Test("the routing table reports a subscriber's new QoS only if the filter's highest QoS changes")
+    @Test("the routing table notifies observers of a subscriber's QoS only if it changes the filter's highest QoS")
     func highestQoS() {
         self.table.apply([.add("a/#", sessionID(1), qos: 1)])
         self.table.apply([.add("a/#", sessionID(2), qos: 0)])
@@ -77,13 +77,13 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [change(1, isPersistent: false)])
     }
 
-    @Test("the routing table reports changes to a and a/# as changes to separate filters")
+    @Test("the routing table treats 'a' and 'a/#' as separate filters when it notifies observers of changes")
     func filterAndMultiLevel() {
         self.table.apply([.add("a", sessionID(1)), .add("a/#", sessionID(1)), .drop("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a/#", 0), RouteChange("a", nil)])
     }
 
-    @Test("the routing table reports route changes only for local sessions, even if a peer has the same filter")
+    @Test("the routing table notifies observers of changes to local sessions' routes, but not to peers' routes")
     func peersDoNotCount() {
         self.table.apply([.add("a", peerID(1), qos: 2)])
         #expect(self.log.take() == [])
@@ -146,7 +146,7 @@ struct RoutingChangeTests {
         #expect(self.table.statistics().filterCount == 0)
     }
 
-    @Test("replacing a peer's routes leaves it with exactly the new ones, and does not affect other subscribers")
+    @Test("replacing a peer's routes removes its old routes, adds the new ones and does not affect other subscribers")
     func replacePeer() {
         let reader = self.table.reader(0)
         self.table.apply([
@@ -191,7 +191,7 @@ struct RoutingChangeTests {
         #expect(self.table.ownRoutes().sorted(by: Self.order) == expected.sorted(by: Self.order))
     }
 
-    @Test("after random subscription changes, the reported route changes add up to the routing table's snapshot")
+    @Test("after random subscription changes, replaying the routing table's notifications reproduces its snapshot")
     func changesAddUp() {
         var generator = SplitMix64(seed: 5)
         var sum: [[UInt8]: UInt8] = [:]

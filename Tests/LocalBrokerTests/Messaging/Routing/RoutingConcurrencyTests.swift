@@ -17,7 +17,7 @@ final class EventLog: Sendable {
 
 @Suite("Routing table: publication")
 struct RoutingPublicationTests {
-    @Test("with no active reader, a routing table update notifies observers, becomes visible and completes, in order")
+    @Test("an update to an idle routing table first notifies observers, then becomes visible, and then completes")
     func immediate() {
         let table = RoutingTable(readers: 2, seed: 1)
         let log = EventLog()
@@ -203,7 +203,7 @@ struct RoutingThreadTests {
     }
 
     @Test(
-        "readers see a new route once its update is reported visible, and no removed route once it is complete",
+        "concurrent routing table readers never see a replaced route once the update's callbacks have run",
         .timeLimit(.minutes(10))
     )
     func callbacksAreTrue() async {

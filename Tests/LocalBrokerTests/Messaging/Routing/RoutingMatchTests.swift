@@ -117,7 +117,7 @@ struct RoutingMatchTests {
         #expect(table.reader(0).subscribers("x/x/x/x/x/x") == (0..<64).map { sessionID($0) })
     }
 
-    @Test("the routing table returns a route with its subscriber and options unchanged")
+    @Test("a routing table lookup returns a route with the subscriber and options that it was added with")
     func options() {
         let table = RoutingTable(readers: 1, seed: 7)
         let route = Route(
