@@ -31,7 +31,7 @@ struct InFlightMessagesTests {
         #expect(messages.sentCount == 0)
     }
 
-    @Test("a client that restores messages in flight after an identifier wraparound does not reuse their identifiers")
+    @Test("a client does not reuse the packet identifiers of restored in-flight messages, even after a wraparound")
     func restored() {
         let stored: [UInt16] = [1, 3, 2]
         var messages = InFlightMessages()
@@ -41,7 +41,7 @@ struct InFlightMessagesTests {
         #expect(next == 4)
     }
 
-    @Test("a message that is acknowledged before its retransmission is not sent again")
+    @Test("the client does not resend a message that is acknowledged before its retransmission")
     func earlyAcknowledgement() {
         var messages = InFlightMessages()
         let packetIDs = (0..<2).map { _ in self.send(&messages) }

@@ -100,7 +100,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a client whose connection breaks at any byte delivers QoS 1 at least once and QoS 2 once, in order")
+    @Test("wherever a client's connection breaks, QoS 1 messages arrive at least once and QoS 2 exactly once, in order")
     func breaks() throws {
         var complete = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
         let count = try complete.run()
@@ -116,7 +116,7 @@ struct SessionTests {
     }
 
     @Test(
-        "a QoS 2 publish that expires before it is resent fails, and PUBREL is sent if the server kept the session",
+        "a QoS 2 publish fails if it expires before being resent, and the client sends PUBREL if the session resumed",
         arguments: [false, true]
     )
     func expiredRetransmission(hasSession: Bool) throws {
@@ -158,7 +158,7 @@ struct SessionTests {
         #expect(error.code == .expired)
     }
 
-    @Test("topics that differ only in Unicode normalization get separate aliases")
+    @Test("the client assigns separate topic aliases to topics that differ only in Unicode normalization")
     func aliases() {
         var aliases = TopicAliases(maximum: 2)
         func alias(_ topic: String) -> (UInt16, Bool)? {

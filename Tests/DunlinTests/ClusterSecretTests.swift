@@ -14,7 +14,7 @@ struct ClusterSecretTests {
     }
 
     @Test(
-        "the key derived from a cluster secret matches the test vector, with or without a line end",
+        "the key derived from a cluster secret matches the test vector, with or without a trailing newline",
         arguments: ["", "\r\n"]
     )
     func vector(end: String) {
@@ -49,7 +49,7 @@ struct ClusterSecretTests {
         #expect(!output.contains(Self.text))
     }
 
-    @Test("a node with a cluster secret refuses key changes from other members")
+    @Test("a node that uses a cluster secret refuses a request to add a cluster key")
     func keyChanges() throws {
         let change = ClusterSecurity(self.configuration).changeKeys(nil)
         #expect(throws: KeyRefusal.self) { try change?(.add(.random())) }

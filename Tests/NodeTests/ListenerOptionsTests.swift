@@ -21,7 +21,7 @@ struct ListenerOptionsTests {
         #expect(listeners.map { $0.webSocket?.path } == [nil, "/mqtt"])
     }
 
-    @Test("a certificate adds the TLS listeners, and all of them use it")
+    @Test("configuring a certificate adds the mqtts and wss listeners, with the given TLS settings")
     func secure() throws {
         let options = try NodeOptions.parse(
             Self.certificate + [
@@ -39,7 +39,7 @@ struct ListenerOptionsTests {
         #expect(options.conflicts(given: []) == [])
     }
 
-    @Test("each listener can be turned off, moved, and bound to an address of its own")
+    @Test("each listener can be turned off, or given its own port and bind address")
     func single() throws {
         let listeners = try Self.listeners(
             "--tls-cert=c",

@@ -7,7 +7,7 @@ import Testing
 struct SettingCatalogueTests {
     private static func catalogue() throws -> SettingCatalogue { try SettingCatalogue.standard.get() }
 
-    @Test("every setting has the name of its flag")
+    @Test("every setting has a command-line flag of the same name")
     func names() throws {
         let help = NodeOptions.helpMessage(columns: 1000)
         for setting in try Self.catalogue().settings {
@@ -37,7 +37,7 @@ struct SettingCatalogueTests {
         )
     }
 
-    @Test("a misspelled name suggests the nearest setting, and an unrelated name suggests none")
+    @Test("the nearest setting is suggested for a misspelled name, but not for an unrelated name")
     func nearest() throws {
         let catalogue = try Self.catalogue()
         #expect(catalogue.nearest(to: "gosip-port") == "gossip-port")

@@ -60,7 +60,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "a stream of MQTT packets decodes to the same packets in chunks of any size",
+        "a stream of MQTT packets decodes to the same packets whatever the size of the chunks in which it arrives",
         arguments: ProtocolVersion.allCases,
         [1, 2, 7, 1000]
     )
@@ -78,7 +78,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "a CONNECT is encoded and decoded in the version that it states, whichever version the caller passes",
+        "a CONNECT is encoded and decoded in its own MQTT version, even if the caller passes another version",
         arguments: ProtocolVersion.allCases,
         ProtocolVersion.allCases
     )
@@ -113,7 +113,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "a packet above the maximum size is not encoded, and is rejected on decoding before its body arrives",
+        "the encoder refuses a packet above the maximum size, and the decoder refuses it before its body arrives",
         arguments: [11, 0, -1, Int.min]
     )
     func overLimit(_ limit: Int) {
@@ -121,7 +121,7 @@ struct PublicCodecTests {
         #expect(Self.encodingError(Self.publish, limit: limit)?.reason == .packetTooLarge)
     }
 
-    @Test("the encoder's limit includes every byte of the Remaining Length")
+    @Test("the encoder counts both bytes of a two-byte Remaining Length field towards the maximum packet size")
     func lengthBytes() throws {
         let packet = Packet.publish(Publish(topic: "a", payload: ByteBuffer(repeating: 0, count: 124)))
         #expect(Self.encodingError(packet, limit: 130)?.reason == .packetTooLarge)
@@ -141,7 +141,7 @@ struct PublicCodecTests {
         #expect(Self.encodingError(.connect(connect))?.reason == .malformedPacket)
     }
 
-    @Test("a packet larger than any buffer is rejected before it is copied")
+    @Test("encoding a packet with 5 GB of properties fails as too large, without copying them")
     func largerThanABuffer() {
         // The copies share one string, so 5 GB of properties need little memory.
         let text = String(repeating: "x", count: 65_535)
@@ -150,7 +150,7 @@ struct PublicCodecTests {
         #expect(Self.encodingError(.disconnect(disconnect), limit: 1 << 18)?.reason == .packetTooLarge)
     }
 
-    @Test("a payload above MQTT's own limit is rejected before it is copied")
+    @Test("encoding a PUBLISH with a 256 MiB payload fails as too large for MQTT, without copying the payload")
     func largerThanMQTTAllows() {
         // The buffer's pages are never touched, so it uses almost no physical memory.
         var payload = ByteBufferAllocator().buffer(capacity: 1 << 28)
@@ -159,7 +159,7 @@ struct PublicCodecTests {
     }
 
     @Test(
-        "decoding a packet with a corrupt byte consumes input only if it returns a packet",
+        "decoding a corrupt packet advances the buffer's reader index only if a packet is returned",
         arguments: ProtocolVersion.allCases
     )
     func corruption(_ version: ProtocolVersion) throws {

@@ -93,7 +93,7 @@ struct ClusterSimulationTests {
         #expect(stories[0].count > 100 && stories[0] == stories[1])
     }
 
-    @Test("the delivery guarantees hold under random faults", arguments: Self.faultProfiles)
+    @Test("a simulated cluster meets the delivery guarantees under random faults", arguments: Self.faultProfiles)
     func promises(profile: ClusterSimulation.FaultProfile) throws {
         var tally = Tally()
         var failures: [String] = []
@@ -115,7 +115,7 @@ struct ClusterSimulationTests {
         #expect(tally.excesses(for: profile) == [])
     }
 
-    @Test("with two replicas, nothing is lost if the first replica node dies after any packet of a failover")
+    @Test("with two replicas, no message is lost if the first replica node also dies at any point during a failover")
     func secondDeath() throws {
         // Each seed runs several hundred clusters.
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
@@ -133,7 +133,9 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("sessions that migrate while a node dies receive its clients' wills before their next messages")
+    @Test(
+        "a subscriber that migrates while a publisher's node dies gets the publisher's will before its later messages"
+    )
     func migratesAtDeath() throws {
         for seed in Self.seeds {
             let simulation = try ClusterSimulation(seed: seed, profile: .crashes, migratesAtDeath: true)
@@ -145,7 +147,10 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("no message is lost in a scripted sequence of faults", arguments: Self.scripts)
+    @Test(
+        "a simulated cluster meets the delivery guarantees in each scripted sequence of faults",
+        arguments: Self.scripts
+    )
     func scripted(script: ClusterSimulation.Script) throws {
         let share = script.isLong ? 100 : script == .deathAfterJoin ? 5 : 20
         // Nodes have storage with even seeds. The default tier runs only that configuration.

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("JSON strings")
 struct JSONStringTests {
-    @Test("a JSON string escapes quotes, backslashes and control characters in the requested style")
+    @Test("quoting a string for JSON escapes its quotation marks, backslashes and control characters")
     func quoted() {
         let text = "\"\\\n\u{1B}/é"
         #expect(text.quotedJSON() == #""\"\\\u000a\u001b/é""#)

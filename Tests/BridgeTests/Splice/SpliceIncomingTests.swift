@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test(
-        "a bridge acknowledges unmatched and refused incoming messages in their order of arrival",
+        "a bridge acknowledges incoming messages in order, even if no rule matches or the local broker refuses them",
         arguments: [(QoS.atLeastOnce, AckKind.pubAck), (.exactlyOnce, .pubRec)]
     )
     func unmatchedAndRefusedMessagesAreAcknowledgedInOrder(qos: QoS, kind: AckKind) throws {
@@ -63,7 +63,7 @@ import Testing
         #expect(rig.received == 1)
     }
 
-    @Test("a message that a full local broker refuses is not acknowledged to the remote broker")
+    @Test("a bridge does not acknowledge an incoming message that the local broker refuses with Quota exceeded")
     func aFullLocalBrokerLeavesTheMessageAtTheRemote() throws {
         let rig = try SpliceRig()
         rig.fromRemote(self.message("commands/a", 1))
@@ -72,7 +72,7 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
-    @Test("a bridge keeps sending outgoing messages for a while after a full local broker refuses an incoming one")
+    @Test("a bridge briefly keeps sending outgoing messages after an incoming one exceeds the local broker's quota")
     func aFullLocalBrokerStillDrainsItsQueue() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 7))
@@ -105,7 +105,7 @@ import Testing
         #expect(rig.rejected == 1)
     }
 
-    @Test("a bridge acknowledges and rejects an incoming message with invalid properties")
+    @Test("a bridge acknowledges an incoming message with invalid properties, but does not forward it")
     func rejectsAMessageWithInvalidProperties() throws {
         let rig = try SpliceRig { settings, _ in settings.incoming = ["a"] }
         // The response topic is "#".

@@ -7,7 +7,7 @@ import Testing
 struct ClusterConditionTests {
     private let start = NIODeadline.uptimeNanoseconds(1)
 
-    @Test("a missing replica makes the cluster unhealthy only if a replica was in sync before")
+    @Test("a node without an in-sync replica considers the cluster unhealthy only if it had one before")
     func replication() {
         var core = FailoverCore()
         var health: [Bool] = []
@@ -19,7 +19,7 @@ struct ClusterConditionTests {
     }
 
     @Test(
-        "a node learns from a peer how long a member has been gone, and a graceful leave keeps the cluster healthy",
+        "a node learns from a peer how long a member has been gone, and whether it left gracefully",
         arguments: [false, true]
     )
     func absences(hasLeft: Bool) {
@@ -40,7 +40,7 @@ struct ClusterConditionTests {
         #expect(!witness.retainsHistory)
     }
 
-    @Test("a node does not report a member that it only presumes unreachable, and a peer's report takes precedence")
+    @Test("a node that only presumes a member to be absent does not tell its peers until a peer confirms the absence")
     func presumed() {
         var core = FailoverCore()
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)

@@ -13,7 +13,9 @@ struct MemberRegisterTests {
         return register
     }
 
-    @Test("a forgotten member that returns stays registered after a merge of older records, even with a lower epoch")
+    @Test(
+        "after a forgotten member rejoins, merging an outdated member register does not mark it as forgotten again"
+    )
     func merging() {
         var forgotten = Self.register("a")
         forgotten.onForgotten("a")
@@ -26,7 +28,7 @@ struct MemberRegisterTests {
         #expect(stale == returned && stale.entries["a"]?.isForgotten == false)
     }
 
-    @Test("a member counts as replaced by a new node only once its sessions are recovered")
+    @Test("an absent member is listed as replaced by a new node only after the member's sessions have been recovered")
     func replacement() {
         var register = Self.register("a")
         register.onReplaced("a", by: "b")
@@ -35,7 +37,7 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
-    @Test("a lost replacement is reported when it leaves, but only if the member it replaced had left gracefully")
+    @Test("if a member and then its replacement leave gracefully, the member is listed as having lost its replacement")
     func lostReplacement() {
         var register = Self.register("left", "failed", "second", "third")
         register.onLeft("left")
@@ -67,7 +69,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a new node replaces a member that fails later only if it joined at least three running members")
+    @Test("a member that fails after a new node joins counts as replaced by it only if three or more were running")
     func laterFailure() {
         func choice(
             peers: Set<String>,

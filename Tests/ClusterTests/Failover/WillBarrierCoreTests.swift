@@ -22,7 +22,7 @@ struct WillBarrierCoreTests {
         for peer in peers { #expect(self.core.onResponse(number, wasLagging: wasLaggingPeer, from: peer) == true) }
     }
 
-    @Test("a will barrier is sent once the peers have the wills, and passes when all of them have responded")
+    @Test("a promoted replica sends its will barrier once the peers have its wills, and waits until all have responded")
     mutating func sendsRequests() {
         #expect(self.advance(areDelivered: false) == nil)
         #expect(self.advance() == .init(number: 1, peers: ["a", "b"]))
@@ -32,7 +32,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
-    @Test("a will barrier is repeated if a session received wills from the source of its migration")
+    @Test("a will barrier is repeated if a peer responds that wills were forwarded to one of its migrated sessions")
     mutating func laggingPeer() {
         self.advance()
         self.respond(1, from: "a", wasLaggingPeer: true)
@@ -67,7 +67,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance(areDelivered: areDelivered) == nil && self.core.passed == 2)
     }
 
-    @Test("a client that has received its session and migrates again does not wait for other clients' wills")
+    @Test("a will barrier does not delay the next migration of a session that has already left the promoted replica")
     func migratesAgain() {
         var core = WillBarrierCore()
         let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)

@@ -21,7 +21,7 @@ struct ClaimBatchTests {
         #expect(areBatches == [true, true, false])
     }
 
-    @Test("session claims are delayed for batching only during a burst, and not by an unresponsive minority")
+    @Test("session claims are held for batching while many peers have yet to respond, and for a short time afterwards")
     func burst() {
         var pacer = ClaimPacer<Int>()
         var held = [
@@ -120,7 +120,7 @@ struct ClaimBatchTests {
         #expect(core.claims.count == 0)
     }
 
-    @Test("a sent batch of claim responses counts as outstanding on its link only after a disconnect")
+    @Test("a sent batch of claim responses is left out of a link's outstanding message count until the link breaks")
     func outstanding() {
         var sender = LinkSender(stream: 1)
         sender.enqueue(control: MigrationMessage.flush(1).encode())

@@ -195,7 +195,10 @@ struct MergeTests {
         ),
     ]
 
-    @Test("each gossip message about another member gives the expected state, incarnation and event", arguments: rows)
+    @Test(
+        "a peer's state and incarnation change as expected for each kind of alive, suspect and dead message",
+        arguments: rows
+    )
     func aboutAnother(row: Row) {
         var core = Self.core()
         let directives = Self.feed(&core, row.known + [row.heard])
@@ -207,7 +210,7 @@ struct MergeTests {
     }
 
     @Test(
-        "a node refutes a gossip accusation against itself with a higher incarnation",
+        "a node that gossip reports as suspect or dead refutes the report by raising its incarnation number",
         arguments: [(99, 100), (100, 101), (150, 151)] as [(UInt32, UInt32)]
     )
     func refute(accused: UInt32, result: UInt32) {
@@ -219,7 +222,7 @@ struct MergeTests {
         }
     }
 
-    @Test("an accusation at or near the highest incarnation never raises a node's incarnation above the limit")
+    @Test("a node's incarnation number never exceeds the maximum, even if an accusation uses the maximum or more")
     func refuteAtTheTop() {
         for accused in [GossipCore.incarnationMax - 1, GossipCore.incarnationMax, .max] {
             var core = Self.core()
@@ -229,7 +232,7 @@ struct MergeTests {
         }
     }
 
-    @Test("a node refutes gossip about its own earlier run at the same address without probing that address")
+    @Test("a node refutes gossip that describes its previous run at the same address, and reports no name conflict")
     func earlierStart() {
         var core = Self.core(epoch: 50)
         let echo = Self.alive(120, node: "me", address: [10, 0, 0, 1], epoch: 49)
@@ -238,7 +241,9 @@ struct MergeTests {
         #expect(Self.events(directives).isEmpty)
     }
 
-    @Test("a node probes an earlier holder of its name before it claims the name")
+    @Test(
+        "if gossip lists a node's own name at another address, the node probes that address before claiming the name"
+    )
     func earlierHolder() {
         var core = Self.core(epoch: 50)
         let holder = Self.alive(120, node: "me", address: [10, 0, 0, 7], epoch: 49)
@@ -248,7 +253,10 @@ struct MergeTests {
         #expect(opened == [[10, 0, 0, 7]])
     }
 
-    @Test("a push/pull entry that could never be refuted is ignored", arguments: [MemberState.suspect, .dead, .left])
+    @Test(
+        "a push/pull entry that marks a member as down is ignored if its incarnation is too high to be refuted",
+        arguments: [MemberState.suspect, .dead, .left]
+    )
     func irrefutableInTable(state: MemberState) {
         var core = Self.core()
         _ = Self.feed(&core, [Self.alive(5)])
@@ -260,7 +268,7 @@ struct MergeTests {
         #expect(core.members[1].state == .alive)
     }
 
-    @Test("a push/pull exchange that lists a live member as dead only makes that member suspect")
+    @Test("if a push/pull exchange lists a live member as dead, the member becomes suspect instead of dead")
     func deadInTable() {
         var core = Self.core()
         _ = Self.feed(&core, [Self.alive(5)])
@@ -295,7 +303,7 @@ struct MergeTests {
     }
 
     @Test(
-        "a proven death reaches Serf agents as a leave, so that they accept a new address for the name"
+        "a member that is proven dead is announced to Serf agents as having left, and to Dunlin nodes as dead"
     )
     func provenDeath() {
         var core = Self.core()
@@ -320,7 +328,7 @@ struct MergeTests {
         #expect(Self.feed(&core, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)
     }
 
-    @Test("a ping is acknowledged to its stated source, unless that is a public address")
+    @Test("the ack for a gossip ping goes to the reply address in the ping, and is not sent if that address is public")
     func response() {
         var core = Self.core()
         let source = PingSource(name: "x", address: [10, 0, 0, 9], port: 99)

@@ -166,7 +166,7 @@ struct SerfFilterTests {
         SerfFilter.admit(filters, name: "n1", tags: Self.tags)
     }
 
-    @Test("a Serf query without a filter matches every node, and one with names matches only those nodes")
+    @Test("a Serf query without a filter matches every node, and one with a name filter matches only the named nodes")
     func names() {
         #expect(Self.admits())
         #expect(Self.admits(Self.names(["n0", "n1"])))
@@ -176,7 +176,7 @@ struct SerfFilterTests {
     }
 
     @Test(
-        "a Serf query's tag filter matches literal text, anchored or not, but no other regular expression",
+        "a Serf query's tag filter supports only literal text with ^ and $, and any other pattern never matches",
         arguments: [
             ("role", "dunlin", true), ("role", "unl", true), ("role", "^dun", true), ("role", "^unl", false),
             ("role", "lin$", true), ("role", "dun$", false), ("zone", "^plant-7$", true), ("zone", "^plant$", false),

@@ -8,7 +8,7 @@ import Testing
 @Suite("Bounds of simulated clusters", .ownThread)
 struct BoundsTests {
     @Test(
-        "every node declares an unresponsive host dead within the time that the profile predicts",
+        "every node declares an unresponsive host dead within the time calculated from the gossip timing profile",
         arguments: [3, 5, 10, 16, 17, 50],
         [GossipProfile.lan, .wan, .local]
     )
@@ -57,7 +57,7 @@ struct BoundsTests {
     }
 
     @Test(
-        "an update reaches every node in the number of rounds that the epidemic model predicts",
+        "a gossip update reaches every node within the time that the epidemic model predicts",
         arguments: [10, 17, 50, 200]
     )
     func dissemination(size: Int) {

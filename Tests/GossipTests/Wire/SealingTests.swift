@@ -23,7 +23,7 @@ struct SealingTests {
     }
 
     @Test(
-        "a gossip packet is read only with the same label and key, and the error names the mismatch",
+        "reading a gossip packet with the wrong label or key fails with an error that names the mismatch",
         arguments: Self.kinds.indices
     )
     func foreign(index: Int) throws {
@@ -103,7 +103,7 @@ struct SealingTests {
         if content.count >= 16 { #expect(opened(content.dropLast(2) + [2, 2]) == content.dropLast(2)) }
     }
 
-    @Test("gossip content of any length survives encryption and decryption, and no two packets are alike")
+    @Test("gossip content of any length is unchanged after encryption and decryption")
     func roundTrip() throws {
         var generator = SeededGenerator(seed: 4)
         var seen: Set<[UInt8]> = []
@@ -166,7 +166,7 @@ struct SealingTests {
         }
     }
 
-    @Test("plaintext that is appended to an encrypted gossip stream cannot complete its message")
+    @Test("an encrypted gossip stream with half a message is refused, even if the rest follows in plaintext")
     func injected() throws {
         var generator = SeededGenerator(seed: 2)
         let kind = Sealing(ring: Self.ring)

@@ -49,7 +49,7 @@ struct FileTextTests {
         }
     }
 
-    @Test("UTF-16 appended to UTF-8 is reported, as is truncated or invalid UTF-16")
+    @Test("a text file counts as corrupt if it mixes UTF-8 with UTF-16, or has truncated or invalid UTF-16")
     func mixed() {
         let appended = FileText.decode(Array("a\nb\n".utf8) + FileForm.unmarked.bytes("c:d\n"))
         #expect { try FileText.requireIntact(appended, hasComments: true) } throws: {
@@ -60,7 +60,7 @@ struct FileTextTests {
         }
     }
 
-    @Test("arbitrary bytes decode without a crash, to at most one character per byte")
+    @Test("decoding arbitrary bytes as a text file never crashes, and yields at most one character per byte")
     func anything() {
         var generator = SplitMix64(seed: 7)
         let bytes: [UInt8] = [0, 0x0A, 0x0D, 0x41, 0xBB, 0xBC, 0xBF, 0xC3, 0xD8, 0xED, 0xEF, 0xFE, 0xFF]

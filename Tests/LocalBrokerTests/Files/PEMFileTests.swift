@@ -49,7 +49,7 @@ struct PEMFileTests {
         #expect(try file.blocks[2].text() == Self.block)
     }
 
-    @Test("a key with a malformed BEGIN line does not leak into the file's description")
+    @Test("if a PEM key's BEGIN line is malformed, no key data appears in the list of the file's block labels")
     func secret() {
         let file = PEMFile("-----BEGIN PRIVATE KEY----\nMIGHAgEAMBMG\n-----END PRIVATE KEY-----\n")
         #expect(file.labels == "PRIVATE KEY")
@@ -78,7 +78,7 @@ struct PEMFileTests {
         return block("EC PARAMETERS", curve) + block("EC PRIVATE KEY", key)
     }
 
-    @Test("a TLS chain starts with the private key's certificate and its issuer, whatever their order in the file")
+    @Test("a loaded TLS chain starts with the certificate that matches the private key, wherever it is in the file")
     func chain() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -94,7 +94,9 @@ struct PEMFileTests {
         }
     }
 
-    @Test("a TLS private key is found among other keys, in OpenSSL's own form, and in its certificate's file")
+    @Test(
+        "a TLS private key is loaded even if it is in OpenSSL format or shares a file with other keys or certificates"
+    )
     func keys() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -122,7 +124,7 @@ struct PEMFileTests {
         ("", "expected a line like '-----BEGIN PRIVATE KEY-----'"),
     ]
 
-    @Test("an unusable TLS private key is reported with its file and the cause", arguments: wrongKeys)
+    @Test("the error for an unusable TLS private key names the file and the cause", arguments: wrongKeys)
     func wrongKey(text: String, reason: String) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")

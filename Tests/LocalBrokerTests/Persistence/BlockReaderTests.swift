@@ -16,7 +16,7 @@ struct BlockReaderTests {
     }
 
     @Test(
-        "verifying the change log against the disk at most triples the bytes that later appends write",
+        "verifying the change log against the disk does not more than triple the bytes that later appends write",
         .enabled(if: FileManager.default.fileExists(atPath: Self.counters))
     )
     func appendsAfterCheck() throws {

@@ -132,7 +132,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("a slow subscriber's delivery is stored, but those that a fast one has already acknowledged are not")
+    @Test("a delivery to a slow subscriber is stored, but deliveries that a fast subscriber has acknowledged are not")
     func mixed() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "fast"] { driver.receive(for: name) }
@@ -142,7 +142,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 1, position: 3))
     }
 
-    @Test("a peer's stored stream position never passes a message whose write is deferred")
+    @Test("a peer's stored stream position does not advance past a message that has not been stored yet")
     func position() async throws {
         let progress = try await self.run { driver in
             for name in ["fast", "slow", "slow"] { driver.receive(for: name) }
@@ -151,7 +151,7 @@ struct ShardJournalTests {
         #expect(progress.last == Progress(deliveries: 3, position: 3))
     }
 
-    @Test("a peer's QoS 2 message is stored with its stream position, and an earlier position is never written later")
+    @Test("a QoS 2 message from a peer is stored in the same write as earlier deliveries and the stream position")
     func exactlyOnce() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")
@@ -164,7 +164,7 @@ struct ShardJournalTests {
         #expect(progress.last == complete)
     }
 
-    @Test("the messages of a subscriber that becomes slow are stored in order")
+    @Test("when a subscriber becomes slow, its deferred message is stored in the same write as its next message")
     func order() async throws {
         let progress = try await self.run { driver in
             driver.receive(for: "fast")
@@ -184,7 +184,7 @@ struct ShardJournalTests {
         }
     }
 
-    @Test("a will is deleted in the write that stores its deliveries on all shards")
+    @Test("a published will is deleted in the same storage write that queues it for the subscribers on all shards")
     func will() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 3)) { broker async throws in

@@ -51,7 +51,7 @@ struct StorageBacklogTests {
         #expect(backlog.isEmpty)
     }
 
-    @Test("a transaction that waits for disk space is split only on request, and is confirmed with its last part")
+    @Test("a transaction that exceeds the free disk space is split only if allowed, and is not acknowledged in part")
     func splitting() {
         var backlog = StorageBacklog()
         let receipt = JournalEntry.put(.receipt(Stored.Receipt(session: 2, packetID: 1)))

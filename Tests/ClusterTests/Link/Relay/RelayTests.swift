@@ -120,7 +120,7 @@ struct RelayTests {
         try await partition.stop()
     }
 
-    @Test("a node is declared dead only when no node can reach it")
+    @Test("a node whose link port refuses connections is declared dead only if no relay can reach it either")
     func death() async throws {
         let partition = try await self.makePartition(relays: [])
         let relay = try await RunningNode.start("c")
@@ -144,7 +144,7 @@ struct RelayTests {
         try await relay.stop()
     }
 
-    @Test("switching back to the direct link loses nothing, not even QoS 0 messages")
+    @Test("switching from a relayed link back to a direct link loses no messages, not even at QoS 0")
     func switchToDirectLink() async throws {
         let partition = try await self.makePartition {
             $0.compressionLevel = nil
@@ -208,7 +208,7 @@ struct RelayTests {
         try await partition.stop()
     }
 
-    @Test("another node replaces a relay that stops, and relays are never chained")
+    @Test("when a relay stops, the link continues through another node, and relays are never chained")
     func nextRelay() async throws {
         var partition = try await self.makePartition(relays: ["c", "d"])
         // The relay is the node whose links came up first.
@@ -323,7 +323,7 @@ struct RelayChoiceTests {
         #expect(request(names) == ["b", "c", "d"])
     }
 
-    @Test("a lost relay is replaced without trying the direct connection first")
+    @Test("a node whose link relay fails asks another relay without trying the direct connection first")
     func lost() {
         var choice = RelayChoice()
         #expect(choice.next(of: ["c"]) == "c")

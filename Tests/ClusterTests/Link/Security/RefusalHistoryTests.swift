@@ -7,7 +7,7 @@ import Testing
 struct RefusalHistoryTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test("a peer's link refusals count as persistent once they have continued for ten seconds without a pause")
+    @Test("link refusals for a peer are reported only after they have continued for ten seconds without a pause")
     func persistence() {
         var history = RefusalHistory()
         let seconds: [Int64] = [0, 2, 4, 6, 8, 10, 12, 30]
@@ -15,7 +15,7 @@ struct RefusalHistoryTests {
         #expect(persistent == [10, 12])
     }
 
-    @Test("a link refusal is reported at once if the refusal history has no room for its peer")
+    @Test("a link refusal is reported at once if too many other peers' refusals are already being tracked")
     func limit() {
         var history = RefusalHistory()
         let reported = (0...RefusalHistory.seriesMax).filter { history.record("n\($0)", now: self.start) }

@@ -28,7 +28,7 @@ struct ReplicaBacklogTests {
         )
     }
 
-    @Test("a replica node confirms batches from memory if its disk stalls, and can still look up their sessions")
+    @Test("if its disk stalls, a replica node confirms batches from memory and can still find the sessions in them")
     func confirms() {
         var backlog = ReplicaBacklog()
         let first = backlog.add(self.batch(1), isOfCompleteReplica: true, now: self.start)
@@ -63,7 +63,7 @@ struct ReplicaBacklogTests {
         #expect(backlog.takeLate(now: self.late)?.position.batch == 3)
     }
 
-    @Test("a replica that is being filled confirms nothing from memory")
+    @Test("while a replica is being filled, its node confirms no batch before writing it, even if the disk stalls")
     func filling() {
         var backlog = ReplicaBacklog()
         let number = backlog.add(self.batch(1), isOfCompleteReplica: false, now: self.start)

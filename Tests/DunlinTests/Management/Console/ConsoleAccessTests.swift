@@ -98,7 +98,7 @@ struct ConsoleAccessTests {
         #expect(try isRefused([("Origin", "http://")]))
     }
 
-    @Test("a console login lasts until it expires, its user's password changes, or it is closed")
+    @Test("a console login ends when it expires, when the user's password changes, or when the user logs out")
     func logins() async throws {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)
@@ -128,7 +128,7 @@ struct ConsoleAccessTests {
         #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: now) }
     }
 
-    @Test("the oldest console login is evicted at the limit, and login tokens are unique")
+    @Test("the oldest console login is evicted when there are too many logins, and login tokens are unique")
     func manyLogins() {
         let now = NIODeadline.now()
         var sessions = ConsoleSessions()

@@ -11,7 +11,7 @@ struct ConsoleLoginTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let ann = ConsoleSessions.Owner(name: "ann")
 
-    @Test("a console login is shared without its token, and keeps its lifetime on a node with a different clock")
+    @Test("a peer gets a console login without its token, and expires it on time even if the nodes' clocks differ")
     func lifetime() throws {
         var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
         issuer.open("secret-token", self.ann, now: self.now)
@@ -24,7 +24,10 @@ struct ConsoleLoginTests {
         #expect(peer["secret-token", now: clock + .minutes(60)] == nil)
     }
 
-    @Test("two nodes agree on a console login after one exchange, and a logout on either node wins", arguments: 0..<9)
+    @Test(
+        "after one exchange, two nodes agree on a console login, and a logout on either node applies to both",
+        arguments: 0..<9
+    )
     func exchange(states: Int) {
         // `states` encodes the login's state on each of the two nodes: 0 is unknown, 1 is open and 2 is closed.
         let kinds = [states / 3, states % 3]
@@ -47,7 +50,7 @@ struct ConsoleLoginTests {
         for node in nodes { #expect((node["t", now: self.now] != nil) == (kinds.max() == 1)) }
     }
 
-    @Test("a console login stays closed even after its logout record is evicted from a full table")
+    @Test("a peer's stale copy cannot reopen a closed console login, even after the logout record has been evicted")
     func forgottenLogout() {
         var sessions = ConsoleSessions()
         sessions.open("t", self.ann, now: self.now)
@@ -64,7 +67,7 @@ struct ConsoleLoginTests {
     }
 
     @Test(
-        "disabling, deleting or banning a user ends their console login, even if the password file lists them too",
+        "disabling, deleting or banning a user ends their console login, even if they are also in the password file",
         arguments: [
             DirectoryChange.setDisabled(name: "ann", isDisabled: true), .deleteUser(name: "ann"),
             .addBan(kind: .user, value: "ann", seconds: nil, reason: nil),

@@ -26,7 +26,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "messages after a migration's marker are stored until the migration ends, and are not sent with the session",
+        "the source of a migration stores messages that follow the marker, but does not transfer them",
         arguments: [false, true]
     )
     func storesBeside(stays: Bool) async throws {
@@ -58,7 +58,7 @@ extension CutoverTests {
         }
     }
 
-    @Test("a QoS 2 message from a resumed session is published only after the session is replicated")
+    @Test("after a client resumes its session, its QoS 2 message is not delivered until the session is replicated")
     func awaitsReplica() async throws {
         let replication = TestReplication()
         try await self.run(MemoryStorage(), replication) { broker in

@@ -82,7 +82,7 @@ struct SessionImageTests {
         return subscribed
     }
 
-    @Test("a session image preserves subscriptions, messages at every stage, retained deliveries and receipts")
+    @Test("encoding and decoding a session preserves its subscriptions, queue, retained deliveries and QoS 2 receipts")
     func roundTrip() throws {
         let state = self.state()
         var decoded = try #require(
@@ -117,7 +117,7 @@ struct SessionImageTests {
     }
 
     @Test(
-        "a session image carries an offline session's expiry and will delay as remaining times"
+        "a session image preserves the time left until session expiry and the will, even if the nodes' clocks differ"
     )
     func offlineDeadlines() throws {
         var state = self.state()
@@ -174,7 +174,7 @@ struct SessionImageTests {
         #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.expirySeconds == nil)
     }
 
-    @Test("a session image includes the identifiers for which PUBREL is still owed")
+    @Test("a session image includes the packet identifiers for which the broker must still send PUBREL")
     func owedReleases() throws {
         var state = self.state()
         for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }
@@ -198,7 +198,7 @@ struct SessionImageTests {
         #expect(self.messages(decoded).map(\.payload) == before.map(\.payload))
     }
 
-    @Test("a truncated session image is rejected, and a corrupt one is rejected or safe to use")
+    @Test("a truncated session image is rejected, and a randomly corrupted one causes no crash")
     func fuzz() throws {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())

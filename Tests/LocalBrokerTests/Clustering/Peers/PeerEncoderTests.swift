@@ -40,7 +40,7 @@ struct PeerEncoderTests {
         return texts
     }
 
-    @Test("each peer gets one copy of a message, in order and at its QoS")
+    @Test("each message is encoded once per peer and in order, even if several routes lead to the same peer")
     func copies() {
         let driver = Driver()
         for peer: PeerSlot in [5, 0, 5] { #expect(driver.add(1, peer: peer)) }
@@ -55,7 +55,7 @@ struct PeerEncoderTests {
     }
 
     @Test(
-        "a message for a peer never overtakes an earlier one that goes through the outbox",
+        "after a message that it cannot encode, such as a will, the peer encoder declines the rest of the batch",
         arguments: Special.allCases
     )
     func bypass(special: Special) {
@@ -68,7 +68,7 @@ struct PeerEncoderTests {
     }
 
     @Test(
-        "a peer's outlet counts its records, and drops QoS 0 messages while the peer is offline",
+        "a peer's outlet counts the messages that it buffers, and drops QoS 0 messages while the peer is offline",
         arguments: [false, true]
     )
     func outlet(isOffline: Bool) async throws {

@@ -25,7 +25,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a peer with one matching filter gets no more than the QoS it asked for")
+    @Test("a QoS 2 message is forwarded to a peer at QoS 0 if the peer's only matching subscription has QoS 0")
     func qos() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -89,7 +89,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a congested cluster link applies backpressure only to publishers of QoS 1 messages that must cross it")
+    @Test("a congested cluster link pauses a QoS 1 publisher whose messages must cross it, but not other publishers")
     func congestion() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -123,7 +123,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a congested cluster link applies backpressure to a retained message's publisher even without subscribers")
+    @Test("a congested cluster link slows a publisher of retained messages even if the peer has no subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let peer = try await broker.attachPeer("b")
@@ -144,7 +144,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a detached peer causes no backpressure and gets no messages")
+    @Test("a peer that has been removed from the broker causes no backpressure and gets no messages")
     func detach() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -176,7 +176,7 @@ struct PeerTests {
         }
     }
 
-    @Test("SUBACK waits for the peers, and a client that unsubscribes meanwhile gets no retained message")
+    @Test("SUBACK waits until peers know the filter, and a client that unsubscribes meanwhile gets no retained message")
     func subAckWaits() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())
@@ -199,7 +199,7 @@ struct PeerTests {
         await inner.stop()
     }
 
-    @Test("a route observer sees new and removed filters and QoS changes, but not a session changing shards")
+    @Test("a route observer is notified of new filters and QoS changes, but not when a session changes shards")
     func observer() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())

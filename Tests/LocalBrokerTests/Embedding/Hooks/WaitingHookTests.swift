@@ -91,7 +91,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "messages sent before a client closes pass a slow publish hook and are delivered before its will",
+        "if a client disconnects while the publish hook is running, its messages are still delivered, before its will",
         arguments: [false, true]
     )
     func clientDisconnected(sendsDisconnect: Bool) async throws {
@@ -127,7 +127,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("messages pass an asynchronous publish hook and are delivered even if the client closes immediately")
+    @Test("with an asynchronous publish hook, messages are delivered even if their publisher disconnects at once")
     func closedAtOnce() async throws {
         let hook = PublishHook { _, _ in
             await Task.yield()
@@ -147,7 +147,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("a large burst that passes the publish hook reaches all of many subscribers in order")
+    @Test("a burst of 600 messages that the publish hook accepts reaches each of 60 subscribers in order")
     func manyReceivers() async throws {
         let hook = PublishHook { _, _ in .accept }
         try await TestBroker.run(.hooked { $0.hooks.publish = hook }) { broker in
@@ -168,7 +168,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("the broker stops although a hook hangs")
+    @Test("the broker can stop while a call to the publish hook hangs")
     func stops() async throws {
         let gate = HookGate()
         let record = HookRecord()
@@ -186,7 +186,7 @@ struct WaitingHookTests {
         #expect(record.all == ["1"])
     }
 
-    @Test("a takeover while the publish hook is running loses no message, not even at QoS 0")
+    @Test("a session takeover while the publish hook is running loses no message, not even at QoS 0")
     func takenOver() async throws {
         let gate = HookGate()
         let hook = PublishHook { message, _ in
@@ -211,7 +211,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "if the publish hook never returns for a message, only that message fails and other clients continue",
+        "if the publish hook hangs on a message, that message times out and other clients can still publish",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func hangs(version: ProtocolVersion) async throws {
@@ -289,7 +289,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("while a hook hangs, the broker reads only a bounded amount from its client")
+    @Test("while a hook hangs on a client's packet, the broker reads only a limited amount of data from that client")
     func bounded() async throws {
         let gate = HookGate()
         let hook = PublishHook { _, _ in

@@ -52,7 +52,7 @@ struct FeedQueueTests {
         }
     }
 
-    @Test("a message larger than an in-process subscriber's buffer is still queued, but alone")
+    @Test("an in-process subscriber's queue holds a message larger than its byte limit only as its sole message")
     func large() {
         for whenFull in [FeedBuffer.WhenFull.dropOldest, .dropNewest] {
             var queue = FeedQueue(FeedBuffer(bytes: 3, whenFull: whenFull))

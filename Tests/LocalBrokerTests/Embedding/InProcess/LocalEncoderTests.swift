@@ -18,7 +18,7 @@ struct LocalEncoderTests {
     )
 
     @Test(
-        "an invalid in-process message is refused with an MQTT reason code and advice",
+        "an invalid in-process message is refused with an MQTT reason code and an explanation of the problem",
         arguments: [
             (Message("", "x"), ReasonCode.topicNameInvalid, "empty"),
             (Message("a/+/b", "x"), .topicNameInvalid, "wildcard"),
@@ -55,7 +55,7 @@ struct LocalEncoderTests {
         }
     }
 
-    @Test("an in-process message survives encoding, except for its connection-specific properties")
+    @Test("encoding and decoding an in-process message removes only its topic alias and subscription identifiers")
     func roundTrip() {
         var message = Message("a/b/c/d", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text/plain"

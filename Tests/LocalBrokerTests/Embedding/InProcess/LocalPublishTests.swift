@@ -117,7 +117,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("a batch of in-process messages is published up to its first invalid message")
+    @Test("if an in-process batch contains an invalid message, only the messages before that one are published")
     func wrongOne() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -133,7 +133,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("in-process publishing waits for the same peers as a client's acknowledgement would")
+    @Test("an in-process QoS 1 or 2 publish waits for a peer to confirm only if the peer has a persistent subscriber")
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -159,7 +159,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("in-process publishing waits for storage, and throws if the write fails")
+    @Test("an in-process publish for a persistent subscriber waits until it is stored, and throws if the write fails")
     func storage() async throws {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {
@@ -189,7 +189,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("an in-process message waits while a peer's link is congested, and is sent even if the broker stops")
+    @Test("an in-process message waits for a congested link, and is sent when the link clears or the broker stops")
     func congestion() async throws {
         for stops in [false, true] {
             try await TestBroker.run { broker in
@@ -219,7 +219,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("publishing a retained message in process waits for a congested link even without subscribers")
+    @Test("an in-process publish of a retained message waits for a congested link even if the peer has no subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -237,7 +237,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("congestion on any shard applies backpressure to in-process publishing until it clears")
+    @Test("in-process publishing is paused while any shard reports a congested link, and resumes when the link clears")
     func stalls() async throws {
         try await TestBroker.run { broker in
             let (shards, congested) = (broker.broker.shards, broker.broker.shared.congestedPeers)
@@ -258,7 +258,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("with hashing by client, one publisher name always reaches the same member of a share group")
+    @Test("with the hashClient strategy, in-process messages under one publisher name all reach one share group member")
     func shares() async throws {
         try await TestBroker.run(.test { $0.shareStrategy = .hashClient }) { broker in
             var clients: [TestClient] = []

@@ -37,7 +37,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start) == .milliseconds(2))
     }
 
-    @Test("a client is delayed by the stricter of its message and byte rates")
+    @Test("a client with both a message rate limit and a byte rate limit is delayed by the stricter of the two")
     func client() throws {
         let configuration = BrokerConfiguration.test {
             $0.clientMessageRate = .init(perSecond: 10, burst: 1)
@@ -76,7 +76,7 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 0) == [true])
     }
 
-    @Test("a client that connects too often within the window is refused for the hold-off time")
+    @Test("a client that connects too often is refused until the configured hold-off time has passed")
     func heldOff() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 1, 2, 3.9, 4, 63.8) == [true, true, true, false, false, false])
@@ -84,13 +84,13 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 63.9, 64, 65, 66) == [true, true, true, false])
     }
 
-    @Test("a client whose connects are spread out over time does not count as flapping")
+    @Test("a client that reconnects repeatedly but stays within the connect rate limit is never refused")
     func slow() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 5, 9, 10, 15, 19, 20) == Array(repeating: true, count: 7))
     }
 
-    @Test("the table of flapping clients is bounded, and evicts expired entries but not clients that are held off")
+    @Test("when the table of recent connects per client is full, it evicts expired entries but keeps blocked clients")
     func bounded() {
         var detector = self.detector()
         #expect(self.connects(&detector, "held", at: 0, 0, 0, 0) == [true, true, true, false])
@@ -107,7 +107,7 @@ struct FlapDetectorTests {
 
 @Suite("Log lines about limits")
 struct LimitLineTests {
-    @Test("each broker limit is logged at most every ten seconds, with the number of times it was reached")
+    @Test("reaching a broker limit is logged at most once every ten seconds per limit, with the number of occurrences")
     func lines() {
         var limits = ShardLimits(BrokerConfiguration.test())
         let start = NIODeadline.uptimeNanoseconds(1)

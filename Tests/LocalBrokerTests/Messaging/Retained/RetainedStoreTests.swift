@@ -16,7 +16,7 @@ struct RetainedStoreTests {
         #expect(self.store.bytes == 6)
     }
 
-    @Test("the retained store ignores a message with an earlier timestamp, and a repeat of the current one")
+    @Test("the retained store ignores a message that is older than, or identical to, the topic's current message")
     func earlierLoses() {
         self.store.set("a", "new", stamp: 10)
         #expect(self.store.set("a", "old", stamp: 9) == .superseded)
@@ -24,7 +24,7 @@ struct RetainedStoreTests {
         #expect(self.store.get("a") == "new")
     }
 
-    @Test("of two retained messages with equal timestamps, the greater record wins in either order of arrival")
+    @Test("of two retained messages with equal timestamps, the one whose bytes sort last wins in either arrival order")
     func tieBreak() {
         let other = RetainedStore()
         self.store.set("a", "x", stamp: 5)
@@ -47,7 +47,7 @@ struct RetainedStoreTests {
         #expect(self.store.digests(nowMilliseconds: 0) == other.digests(nowMilliseconds: 0))
     }
 
-    @Test("a cleared topic is not returned, and a message with an earlier timestamp does not restore it")
+    @Test("after a retained message is deleted, a message with an earlier timestamp is not retained on its topic")
     func tombstone() {
         self.store.set("a", "x", stamp: 5)
         #expect(self.store.set("a", "", stamp: 6) == .stored)
@@ -61,7 +61,7 @@ struct RetainedStoreTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("clearing a topic without a retained message leaves a tombstone that blocks an older message")
+    @Test("clearing a topic that has no retained message still leaves a tombstone, which blocks an older message")
     func clearUnknown() {
         #expect(self.store.set("a", "", stamp: 6) == .stored)
         #expect(self.store.set("a", "late", stamp: 5) == .superseded)
@@ -93,7 +93,7 @@ struct RetainedLimitTests {
         #expect(store.bytes == 10)
     }
 
-    @Test("the retained store accepts messages from peers up to twice its limits")
+    @Test("the retained store accepts messages from peers until it holds twice its message count limit")
     func peersOverLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 1))
         store.set("a", "1", stamp: 1)
@@ -101,7 +101,7 @@ struct RetainedLimitTests {
         #expect(store.set("c", "1", stamp: 1, origin: .peer) == .countLimit)
     }
 
-    @Test("the retained store evicts the oldest tombstones when they exceed its count limit")
+    @Test("when the retained store has more tombstones than its count limit allows, it evicts the oldest")
     func tombstoneLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 3))
         for stamp in [4, 1, 5, 2, 3] as [UInt64] {
@@ -180,7 +180,7 @@ struct RetainedExpiryTests {
         #expect(self.store.get("a", now: 200) == "y")
     }
 
-    @Test("an expired tombstone is purged and is not accepted again")
+    @Test("the retained store purges an expired tombstone, and ignores that tombstone if it arrives again")
     func purgesTombstones() {
         self.store.set(octets("a"), "", stamp: self.stamp(1), now: 100)
         self.store.set(octets("b"), "", stamp: self.stamp(1), now: 101)
@@ -190,7 +190,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 1)
     }
 
-    @Test("a tombstone's lifetime starts when the topic is cleared, regardless of its timestamp")
+    @Test("a retained tombstone's lifetime counts from its arrival, even if its timestamp is in the past or future")
     func tombstonesOfWrongClocks() {
         for (topic, stamp) in [("behind", 1), ("ahead", 1_000_000_000)] as [(String, UInt64)] {
             self.store.set(octets(topic), "", stamp: self.stamp(stamp), now: 50_000)
@@ -202,7 +202,7 @@ struct RetainedExpiryTests {
     }
 
     @Test(
-        "a retained tombstone from a peer keeps its expiry, but never outlives a newly created local tombstone"
+        "a retained tombstone from a peer expires at the earlier of the peer's deadline and the local deadline"
     )
     func tombstonesOfPeers() {
         self.store.set(octets("short"), "", stamp: self.stamp(1), expiry: 5_100, origin: .peer, now: 5_000)
@@ -213,7 +213,7 @@ struct RetainedExpiryTests {
         #expect(self.store.dump == [])
     }
 
-    @Test("a tombstone that has already expired on arrival still clears the topic")
+    @Test("a tombstone that has already expired on arrival still deletes the topic's retained message")
     func lateTombstoneClears() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1))
         #expect(self.store.set(octets("a"), "", stamp: self.stamp(2), expiry: 4_000, now: 5_000) == .stored)
@@ -239,7 +239,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("a retained topic that is updated many times expires at its latest deadline")
+    @Test("if a topic's retained message is replaced many times, only the last message's expiry time applies")
     func manyDeadlines() {
         for index in 1...5000 as ClosedRange<UInt64> {
             self.store.set(octets("a"), "x", stamp: self.stamp(index), expiry: 1_000_000 + index)

@@ -29,7 +29,7 @@ struct RoutingChangeTests {
         self.log.listen(to: self.table)
     }
 
-    @Test("the routing table reports a change only for a filter's first and last subscriber")
+    @Test("the routing table notifies observers of a filter's first and last subscriber, but not of those in between")
     func firstAndLast() {
         self.table.apply([.add("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0)])
@@ -40,7 +40,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", nil)])
     }
 
-    @Test("the routing table reports a QoS change only if it changes the filter's highest QoS")
+    @Test("the routing table notifies observers of a subscriber's QoS only if it changes the filter's highest QoS")
     func highestQoS() {
         self.table.apply([.add("a/#", sessionID(1), qos: 1)])
         self.table.apply([.add("a/#", sessionID(2), qos: 0)])
@@ -77,13 +77,13 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [change(1, isPersistent: false)])
     }
 
-    @Test("the routing table reports changes to a and a/# as changes to separate filters")
+    @Test("the routing table treats 'a' and 'a/#' as separate filters when it notifies observers of changes")
     func filterAndMultiLevel() {
         self.table.apply([.add("a", sessionID(1)), .add("a/#", sessionID(1)), .drop("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a/#", 0), RouteChange("a", nil)])
     }
 
-    @Test("peers' routes cause no route changes, and do not hide the changes of local sessions")
+    @Test("the routing table notifies observers of changes to local sessions' routes, but not to peers' routes")
     func peersDoNotCount() {
         self.table.apply([.add("a", peerID(1), qos: 2)])
         #expect(self.log.take() == [])
@@ -94,7 +94,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("a") == [peerID(1)])
     }
 
-    @Test("the highest QoS is reported correctly for a filter with thousands of sessions")
+    @Test("the routing table tracks a filter's highest QoS as thousands of sessions subscribe and unsubscribe")
     func highestQoSInLargeRuns() {
         self.table.apply((0..<3000).map { .add("a", sessionID($0), qos: $0 == 1500 ? 2 : $0 == 7 ? 1 : 0) })
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a", 1), RouteChange("a", 2)])
@@ -146,7 +146,7 @@ struct RoutingChangeTests {
         #expect(self.table.statistics().filterCount == 0)
     }
 
-    @Test("replacing a peer's routes leaves it with exactly the new ones, and does not affect other subscribers")
+    @Test("replacing a peer's routes removes its old routes, adds the new ones and does not affect other subscribers")
     func replacePeer() {
         let reader = self.table.reader(0)
         self.table.apply([
@@ -191,7 +191,7 @@ struct RoutingChangeTests {
         #expect(self.table.ownRoutes().sorted(by: Self.order) == expected.sorted(by: Self.order))
     }
 
-    @Test("after random subscription changes, the reported route changes add up to the routing table's snapshot")
+    @Test("after random subscription changes, replaying the routing table's notifications reproduces its snapshot")
     func changesAddUp() {
         var generator = SplitMix64(seed: 5)
         var sum: [[UInt8]: UInt8] = [:]

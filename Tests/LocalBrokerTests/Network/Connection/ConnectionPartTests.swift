@@ -8,7 +8,7 @@ import Testing
 struct ConnectionPartTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("an acknowledgement that is ready stays behind one that waits for storage")
+    @Test("an acknowledgement that is ready is not sent before an earlier one that is waiting for storage")
     func order() {
         let promise = StoragePromise()
         var pending = PendingAcknowledgements()
@@ -21,7 +21,7 @@ struct ConnectionPartTests {
         #expect(second == nil && !pending.isEmpty)
     }
 
-    @Test("pending acknowledgements share an entry only if they are consecutive and wait for the same write")
+    @Test("pending acknowledgements are merged only if they have consecutive packet IDs and wait for the same write")
     func sharing() {
         let promise = StoragePromise()
         var pending = PendingAcknowledgements()
@@ -34,7 +34,7 @@ struct ConnectionPartTests {
         #expect(results == [false, false, false, true, true])
     }
 
-    @Test("postponing a connection's deadline schedules no second timer until the first one fires")
+    @Test("when a connection's deadline is postponed, a new timer is scheduled only after the old one has fired")
     func timer() {
         var timer = ConnectionTimer(now: self.start)
         var scheduled: [NIODeadline] = []

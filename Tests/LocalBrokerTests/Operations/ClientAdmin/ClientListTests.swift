@@ -32,7 +32,7 @@ struct ClientListTests {
         return clients
     }
 
-    @Test("the client list shows the connection of a connected client and the queue length of an offline one")
+    @Test("the client list shows a connected client's address and listener, and an offline client's queue length")
     func description() async throws {
         try await TestBroker.run { broker in
             let start = BrokerShared.wallClock()
@@ -154,7 +154,7 @@ struct ClientListTests {
         }.get()
     }
 
-    @Test("the client list scans many sessions in batches, and includes all of them")
+    @Test("the client list includes every session, even if there are too many to scan in one batch")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let ids = (100_000..<100_010 + 2 * Shard.listingStep).map { "\($0)" }

@@ -86,7 +86,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("statistics that are added to $SYS reach the first client and are polled at each interval")
+    @Test("additional statistics registered for $SYS reach the first subscriber and are refreshed at each interval")
     func others() async throws {
         let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
         let calls = Atomic<Int>(0)
@@ -134,7 +134,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("the broker status counts many sessions in batches, and misses none")
+    @Test("the broker status counts every session, even if there are too many to scan in one batch")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)

@@ -70,7 +70,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("exceeding the receive maximum with QoS 2 messages is an error in MQTT 5, but loses no message")
+    @Test("an MQTT 5 client that exceeds the broker's receive maximum at QoS 2 is disconnected, but loses no message")
     func receiveMaximum() async throws {
         try await TestBroker.run(.test { $0.receiveMaximum = 2 }) { broker in
             let subscriber = try await broker.connect("s")
@@ -90,7 +90,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("acknowledgements for unknown packet identifiers are ignored")
+    @Test("an acknowledgement for an unknown packet identifier is ignored, except that PUBREC is answered with PUBREL")
     func strayAcknowledgements() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -114,7 +114,7 @@ struct HostileClientTests {
     }
 
     @Test(
-        "an acknowledgement of the wrong type closes the connection, and delivery resumes on the next one",
+        "an acknowledgement of the wrong type closes the connection, and delivery resumes when the client reconnects",
         arguments: [
             WrongAcknowledgement(qos: .atLeastOnce, kind: .pubRec),
             WrongAcknowledgement(qos: .atLeastOnce, kind: .pubComp),
@@ -173,7 +173,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a client that does not read loses QoS 0 messages beyond its limit, and other clients lose none")
+    @Test("a subscriber that stops reading loses the QoS 0 messages beyond its queue limit, and others lose none")
     func slowReader() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 256 * 1024 }) { broker in
             let slow = try await broker.connect("slow", receiveBuffer: 4096)
@@ -215,7 +215,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a publisher under backpressure resumes, and its messages stay in order")
+    @Test("a slow subscriber gets all of a burst of QoS 1 messages in order, and the publisher gets every PUBACK")
     func slowConsumer() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 64 * 1024 }) { broker in
             let client = try await broker.connect("a") { $0.receiveMaximum = 1 }

@@ -7,7 +7,7 @@ import Testing
 struct TimerWheelTests {
     private let start = NIODeadline.uptimeNanoseconds(100_300_000_000)
 
-    @Test("a timer due within two seconds fires at most 1/16 s late, together with the others in its slot")
+    @Test("a timer due within two seconds fires at most 1/16 s late, together with other timers due at the same time")
     func near() {
         var wheel = TimerWheel<Int64>()
         for milliseconds in stride(from: Int64(0), to: 2000, by: 7) {
@@ -35,7 +35,7 @@ struct TimerWheelTests {
         #expect(late > due && late - due <= .microseconds(62_500))
     }
 
-    @Test("a thousand distant timers wake their loop at most once a second")
+    @Test("a thousand timers that are due in 10 to 20 seconds wake the event loop at most once a second")
     func shared() {
         var wheel = TimerWheel<Int>()
         let wakes = (0..<1000).filter { number in

@@ -70,7 +70,7 @@ struct AuthorizerTests {
         try await TestBroker.run(configuration) { try await body($0, authorizer) }
     }
 
-    @Test("the authorizer allows and denies messages and subscriptions, and responses keep the packet order")
+    @Test("the authorizer's decisions apply to messages and subscriptions, and acknowledgements stay in packet order")
     func decisions() async throws {
         try await self.run { broker, authorizer in
             let client = try await broker.connect("c1")
@@ -191,7 +191,7 @@ struct AuthorizerTests {
     }
 
     @Test(
-        "after a timeout an MQTT 3 publisher is disconnected unacknowledged, and its retransmission is delivered",
+        "if the authorizer times out, an MQTT 3 publisher is disconnected without an acknowledgement and can resend",
         arguments: [QoS.atLeastOnce, .exactlyOnce]
     )
     func timeoutInMQTT3(qos: QoS) async throws {
@@ -214,7 +214,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("an overloaded authorizer disconnects an MQTT 3 publisher at QoS 1, but not at QoS 0")
+    @Test("if the authorizer is overloaded, an MQTT 3 client is disconnected for publishing at QoS 1, but not at QoS 0")
     func overloadInMQTT3() async throws {
         try await self.run(\.access.maximumPendingDecisions, 0) { broker, _ in
             let client = try await broker.connect("p", .v311)
@@ -281,7 +281,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a will is not published if an ACL reload denies it while its session is being resumed")
+    @Test("a will is not published if the ACL is reloaded to deny it while the client is still connecting")
     func willWhileConnecting() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", "topic ok/#\n")

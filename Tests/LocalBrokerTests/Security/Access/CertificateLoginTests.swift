@@ -58,7 +58,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("a listener that requires client certificates refuses one without a name")
+    @Test("a listener that requires client certificates refuses a certificate that has no name")
     func noName() async throws {
         try await self.run(.required) { certificates, broker in
             let (_, reason) = try await self.response(broker, certificates.sign(nil), .test("a"))
@@ -96,7 +96,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("the SCRAM user must match the certificate, regardless of the user name in CONNECT")
+    @Test("a SCRAM login's user must match the client certificate's name, regardless of the user name in CONNECT")
     func scramUser() async throws {
         for mode in [ClientCertificates.required, .optional] {
             try await self.run(mode, passwords: true) { certificates, broker in
@@ -112,7 +112,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("if one listener requires certificates, the others refuse anonymous clients unless they opt in")
+    @Test("if one listener requires certificates, other listeners refuse anonymous clients unless set to allow them")
     func otherListener() async throws {
         try await TestCertificates.run { certificates in
             for policy in [nil, BrokerConfiguration.AnonymousPolicy.privateAddresses] {
@@ -136,7 +136,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("with optional certificates, a client without one must log in with a password")
+    @Test("if client certificates are optional, a client without a certificate must log in with a password")
     func optional() async throws {
         try await self.run(.optional, passwords: true) { certificates, broker in
             #expect(try await self.response(broker, nil, .test("a")).1 == .notAuthorized)

@@ -58,7 +58,7 @@ struct DecisionPoolTests {
         return self.events.all
     }
 
-    @Test("when one address fills the pool of pending access decisions, its newest are evicted for other addresses")
+    @Test("if one address fills the pool of access decisions, requests from other addresses evict its newest requests")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }
@@ -78,7 +78,7 @@ struct DecisionPoolTests {
         #expect(pool.pendingCount == 4)
     }
 
-    @Test("the decision pool limits the number of evicted decisions that ignore their cancellation")
+    @Test("new access requests are refused as busy if too many cancelled requests are still running")
     func boundedGivenUp() async throws {
         let pool = DecisionPool(pendingMax: 2, timeout: .hours(1))
         for index in 1...6 {
@@ -136,7 +136,7 @@ struct FairSchedulerTests {
         return task
     }
 
-    @Test("client addresses take turns at expensive work, regardless of how much each has queued")
+    @Test("expensive work such as password hashing runs round-robin by client address, however much each has queued")
     func turns() async throws {
         for name in ["a1", "a2", "a3", "a4"] { _ = try await self.submit(name, one) }
         for name in ["b1", "b2"] { _ = try await self.submit(name, two) }
@@ -158,7 +158,7 @@ struct FairSchedulerTests {
         #expect(try await eventually { self.gate.open() })
     }
 
-    @Test("with more than two cores, password hashing leaves one core to connected clients")
+    @Test("with more than two cores, password hashing uses all cores but one")
     func threads() {
         #expect([1, 2, 3, 4, 8].map { AccessControl.passwordThreads(cores: $0) } == [1, 2, 2, 3, 7])
     }

@@ -43,7 +43,7 @@ struct RefusalTests {
         }
     }
 
-    @Test("a refused MQTT 5 client gets the reason string and server reference")
+    @Test("a refused MQTT 5 client gets the application's reason string and server reference in CONNACK")
     func explanation() async throws {
         let long = String(repeating: "x", count: 65_535)
         try await self.run { broker in
@@ -69,7 +69,9 @@ struct RefusalTests {
         }
     }
 
-    @Test("properties that make CONNACK too large for the client are omitted, the reason string first")
+    @Test(
+        "if a refusal's CONNACK is too large for the client, the reason string is dropped before the server reference"
+    )
     func size() async throws {
         try await self.run { broker in
             for (size, text, server) in [

@@ -129,7 +129,7 @@ import Testing
         }
     }
 
-    @Test("editing a directory user changes all its conflicting versions, and the conflict ends when they agree")
+    @Test("concurrent edits to a directory user stay in conflict until later edits make both versions equal")
     func anEditAppliesToEveryVersionUntilTheyAgree() throws {
         var replica = try Self.sample()
         try replica.concurrently(.setPassword(name: "u", hash: CoreReplica.hash(1)), .grant(name: "u", role: "s"))

@@ -48,7 +48,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("a QoS 2 message resent before PUBREL is delivered once, and PUBREL frees its identifier")
+    @Test("a QoS 2 message that is resent before PUBREL is delivered once, and its identifier can then be reused")
     func exactlyOnce() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
@@ -72,7 +72,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("overlapping filters deliver a message once at the highest QoS, on every shard")
+    @Test("a client with overlapping filters receives a message once, at the highest QoS of those filters")
     func overlap() async throws {
         try await TestBroker.run { broker in
             for index in 0..<3 {
@@ -104,7 +104,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("nothing is delivered after UNSUBACK, which also reports filters that had no subscription")
+    @Test("UNSUBACK reports which filters had no subscription, and no message is delivered after it")
     func unsubscribe() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -119,7 +119,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("subscribing again changes the QoS without duplicating messages")
+    @Test("subscribing again to the same filter changes the subscription's QoS without duplicating messages")
     func subscribeAgain() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -131,7 +131,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("filters that are too deep or exceed the subscription limit are refused individually")
+    @Test("a SUBSCRIBE fails only for the filters that have too many levels or exceed the subscription limit")
     func refusedFilters() async throws {
         try await TestBroker.run(
             .test {
@@ -184,7 +184,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("packets that precede DISCONNECT in the same write get their responses")
+    @Test("a PUBLISH and a PINGREQ in the same write as a DISCONNECT are answered before the connection closes")
     func acknowledgesBeforeDisconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -195,7 +195,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("a PUBREC with an error ends a delivery")
+    @Test("a PUBREC with an error code ends the QoS 2 delivery without PUBREL, and the next message is sent")
     func refusedByClient() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.receiveMaximum = 1 }
@@ -237,7 +237,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("many messages in one write are delivered in order within each QoS")
+    @Test("many QoS 0 and QoS 1 messages that a client sends in one write are delivered in order within each QoS")
     func order() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", .v311)

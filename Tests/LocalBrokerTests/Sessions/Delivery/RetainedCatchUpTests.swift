@@ -121,7 +121,7 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("a subscriber that gets an outdated value after the current retained one gets the current one again, once")
+    @Test("a subscriber that receives an outdated retained message after the current one gets the current one again")
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)
@@ -144,7 +144,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("redelivering a retained value does not suppress another payload with the same topic and timestamp")
+    @Test("two retained messages with the same topic and timestamp but different payloads are both delivered")
     func equalTimestamps() throws {
         let bench = try Bench()
         bench.repair("b", counter: 2)
@@ -153,7 +153,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["a", "b"], afterSeconds: 3)
     }
 
-    @Test("a session's ledger distinguishes retained payloads with the same topic and timestamp")
+    @Test("recording a retained message in a session's ledger does not cover another payload with the same timestamp")
     func equalTimestampsInLedger() {
         let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
         var state = SessionState()
@@ -165,7 +165,7 @@ struct RetainedCatchUpTests {
     }
 
     @Test(
-        "the retained store adopts a newer retained message that survives only in a session's queue",
+        "after a failover, a newer retained message in a session's queue is copied to the retained store",
         arguments: ["", "lost"]
     )
     func lostValue(payload: String) throws {
@@ -178,7 +178,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == (payload.isEmpty ? nil : payload))
     }
 
-    @Test("the retained store removes the subscription identifiers from a message that it adopts from a queue")
+    @Test("a retained message that is restored from a session's queue is stored without subscription identifiers")
     func subscriptionIdentifiers() throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)
@@ -188,7 +188,7 @@ struct RetainedCatchUpTests {
         #expect(entry?.withRecord { MessageRecord.read($0).map { Array($0.properties) } } == [0x01, 0x01])
     }
 
-    @Test("the retained store does not adopt messages from a bridge's queue")
+    @Test("a retained deletion in a bridge's queue does not change the retained store")
     func bridgeQueue() throws {
         let bench = try Bench()
         bench.publish("stored", counter: 2)
@@ -200,7 +200,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == "stored")
     }
 
-    @Test("a superseded will is not sent, and does not hide the next will with the same payload")
+    @Test("the retained will of a client's older connection is not delivered, but that of its latest connection is")
     func supersededWill() throws {
         let bench = try Bench()
         bench.publish("online", counter: 2)
@@ -211,7 +211,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["offline"], afterSeconds: 3)
     }
 
-    @Test("a recovered queued message does not restore a retained topic whose deletion may have been forgotten")
+    @Test("a retained message recovered from a queue is delivered but not stored if its topic has no retained entry")
     func forgottenTopic() throws {
         let bench = try Bench()
         bench.recover("old", counter: 2)
@@ -219,7 +219,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("a recovered queued message is not delivered again when the retained store catches up")
+    @Test("a retained message delivered from a recovered queue is not sent again when the retained store receives it")
     func lateStore() throws {
         let bench = try Bench()
         bench.publish("old", counter: 2)
@@ -229,7 +229,7 @@ struct RetainedCatchUpTests {
         try bench.expect([], afterSeconds: 20)
     }
 
-    @Test("the retained store adopts a message from a session's queue only once all cluster members are reachable")
+    @Test("a retained message is restored from a session's queue only once all cluster members are reachable")
     func unreachableMember() throws {
         let bench = try Bench()
         bench.shard.shared.reconciliation.hasUnreachableMembers.store(true, ordering: .relaxed)

@@ -71,7 +71,7 @@ struct JobQueueTests {
     }
 
     @Test(
-        "copies of a session that result from a restart or a failover use disjoint ranges of packet identifiers",
+        "after a restart or a failover, each copy of a session uses a different range of packet identifiers",
         arguments: 0..<16 as Range<UInt16>
     )
     func replicas(index: UInt16) {
@@ -87,7 +87,7 @@ struct JobQueueTests {
     }
 
     @Test(
-        "after a failover, a will is delayed by 1.5 times the keep alive, within one to ten minutes",
+        "after a failover, a will is delayed by 1.5 keep-alive intervals, but at least 1 and at most 10 minutes",
         arguments: [(0, 600), (5, 60), (60, 90), (400, 600), (65_535, 600)] as [(UInt16, UInt32)]
     )
     func willDelay(keepAlive: UInt16, seconds: UInt32) {

@@ -17,7 +17,9 @@ struct ReceiptFingerprintTests {
         return set
     }
 
-    @Test("QoS 2 exchanges that a reconnected client does not resume are abandoned once it sends PUBREL for a new one")
+    @Test(
+        "if a client reconnects and completes a new QoS 2 exchange, the old ones that it did not resume are abandoned"
+    )
     func abandonedAfterRelease() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -30,7 +32,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("a reconnected client that reuses a QoS 2 identifier for a new message abandons its other old exchanges")
+    @Test("if a client reconnects and reuses a QoS 2 identifier for a new message, its other exchanges are abandoned")
     func abandonedAfterReuse() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()
@@ -40,7 +42,7 @@ struct ReceiptFingerprintTests {
         #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
     }
 
-    @Test("a session image preserves the fingerprints of unreleased QoS 2 messages")
+    @Test("a migrating session keeps the fingerprints of QoS 2 messages that await PUBREL")
     func migration() throws {
         var state = SessionState()
         state.fingerprints = ReceiptFingerprints([1: 7, 65_535: .max])
@@ -52,7 +54,7 @@ struct ReceiptFingerprintTests {
     }
 
     @Test(
-        "the fingerprints of unreleased QoS 2 messages are stored with each batch, and deleted after release",
+        "the fingerprint of a received QoS 2 message is kept in storage until its PUBREL arrives",
         arguments: 1...20
     )
     func storage(seed: UInt64) {
@@ -99,7 +101,7 @@ struct ReceiptFingerprintTests {
         #expect(settings.isEmpty)
     }
 
-    @Test("QoS 2 fingerprints stored by 0.6.0 are converted, and malformed or unused ones are deleted")
+    @Test("QoS 2 fingerprints stored by release 0.6.0 are converted, and malformed or unused entries are deleted")
     func earlierFormat() throws {
         var stored = StoredFingerprints()
         for name in ["receipt/1/5", "receipt/1/6", "receipt/2/5", "receipt/1/g9", "receipt/x", "name"] {

@@ -23,7 +23,7 @@ struct WillOrderingTests {
         _ = records.withUnsafeReadableBytes { peer.broker.publishFromPeer(peer.slot, $0, stored: {}) }
     }
 
-    @Test("an in-process subscriber receives only the latest connection's will")
+    @Test("an in-process subscriber gets the will of a client's latest connection, but not that of an older connection")
     func inProcess() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -39,7 +39,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a migrating session drops a will only if a newer connection superseded the will before the last marker",
+        "a migrating session drops a queued will only if the will was superseded before the last marker arrived",
         arguments: [false, true]
     )
     func migrating(isSupersededEarly: Bool) async throws {
@@ -61,7 +61,7 @@ struct WillOrderingTests {
         }
     }
 
-    @Test("a retained will replaces the topic's current value, and is itself replaced by a later value from a peer")
+    @Test("a retained will replaces a topic's retained message, and is in turn replaced by a later message from a peer")
     func stamps() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -119,7 +119,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "while a cluster member is offline, a new connection supersedes its client's wills dated in the future",
+        "while a cluster member is offline, a new connection supersedes even a future-dated will of the same client",
         arguments: [false, true]
     )
     func epochAfterRestart(isMemberAbsent: Bool) async throws {
@@ -153,7 +153,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a later connection's retained value or deletion wins against a will with a higher timestamp",
+        "the will of a client's earlier connection does not replace a retained message sent on its new connection",
         arguments: ["online", ""],
         [false, true]
     )
