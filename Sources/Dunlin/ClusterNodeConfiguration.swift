@@ -56,8 +56,8 @@ public struct ClusterNodeConfiguration: Sendable {
 
     /// The number of other nodes that replicate this node's sessions, from 0 to 3.
     ///
-    /// Defaults to `nil`: one if the node has a data directory or `join` is not empty, from the time that a peer can
-    /// hold it. Otherwise, and with custom storage, none.
+    /// Defaults to `nil`, which means 1 if the node has a data directory or `join` is not empty, and 0 otherwise or
+    /// with custom storage. With this default and `.degrade`, replication begins only once a peer can hold the replica.
     public var replicas: Int?
     /// The behavior while no replica is in sync. Defaults to `.degrade`.
     public var withoutReplica = WithoutReplica.degrade

@@ -105,7 +105,7 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
-    @Test("if the remote broker refuses a bridge's CONNECT with a health topic will, the next CONNECT has no such will")
+    @Test("if a CONNECT with a will on the health topic is refused, the bridge omits the will for one connection")
     func aRefusedHealthWillIsOmittedForOneConnection() throws {
         let driver = try Driver { $0.healthTopic = "health" }
         #expect(driver.attempt.hasHealthWill)

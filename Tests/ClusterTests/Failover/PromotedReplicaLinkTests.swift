@@ -74,7 +74,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "session migration is told that a promoted replica was dismissed only if it ended before finishing failover",
+        "migration is notified when a promoted replica stops because its primary is alive, but not when it finishes",
         arguments: [true, false]
     )
     func hostHearsFirst(isDone: Bool) async throws {

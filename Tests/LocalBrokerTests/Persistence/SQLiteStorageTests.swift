@@ -30,7 +30,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a stored queue's summary gives the messages after a starting point, their size, and the last to get PUBREC")
+    @Test("a stored queue's summary lists the messages after a given one, their total size, and the last with a PUBREC")
     func tail() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)

@@ -128,7 +128,8 @@ final class ClusterSimulation: @unchecked Sendable {
         self.generator = SplitMix64(seed: seed)
         self.diskGenerator = SplitMix64(seed: seed.byteSwapped)
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next(), splitsReads: profile != .pair)
-        // Stalling loops finish compression jobs out of order, so their runs compress more often.
+        // Enable compression more often in runs whose event loops stall, because stalls make compression jobs finish
+        // out of order.
         let compressedShare: Int = self.shardLayout.stallNanosecondsMax > 0 ? 3 : 1
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) < compressedShare
         guard script == nil else {

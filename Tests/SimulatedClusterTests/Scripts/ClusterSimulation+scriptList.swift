@@ -223,7 +223,8 @@ extension ClusterSimulation {
         case jobsForEmptyNode
         /// A session migrates to a member whose sessions an isolated node has adopted, and which that node finds last.
         case migrationToReleasedMember
-        /// A node restarts without its sessions, whose promoted replica the publisher's node cannot reach.
+        /// A node restarts without its sessions. They are in its promoted replica, which the publisher's node cannot
+        /// reach.
         case restartBesideUnseenPromotion
         /// Without storage, the destination of a migration sends a QoS 2 message and dies before the source hears from
         /// it.

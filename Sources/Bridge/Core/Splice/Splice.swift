@@ -462,7 +462,8 @@ package struct Splice {
         self.phase = .running
         self.effects.memory.refusals.onConnected(now: self.effects.now)
         self.phaseDeadline = .distantFuture
-        // Subscribing first ensures that a command sent in response to the state is received.
+        // Subscribe before publishing the bridge's connection state, because a remote client may react to that state at
+        // once by publishing a command.
         self.requests.subscribeOnce(&self.outgoing, &self.incoming.refresh, &self.effects)
         self.requests.publishState("1", &self.outgoing, &self.effects)
         self.requests.publishHealthIfDue(&self.outgoing, &self.effects)

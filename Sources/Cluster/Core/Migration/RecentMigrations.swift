@@ -14,7 +14,8 @@ struct RecentMigrations: Sendable {
     private var older: [NodeID: [String: OfferedSession]] = [:]
     /// By source and client, the sessions for which the source's replica may still have an unreachable peer's backlog.
     private var postponed: [String: [String: (migration: UInt64, session: OfferedSession)]] = [:]
-    /// The clients of all sessions that have arrived recently, including sessions that are forgotten or postponed.
+    /// The client IDs of all sessions that have recently migrated here. `forget` and `postpone` do not change these
+    /// sets.
     private var arrived: (recent: Set<String>, older: Set<String>) = ([], [])
     private var since = NIODeadline.uptimeNanoseconds(0)
 

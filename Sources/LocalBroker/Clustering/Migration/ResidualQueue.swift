@@ -68,7 +68,8 @@ package final class ResidualQueue {
         self.chunks[chunk] = Chunk(messages: messages, storedNumbers: exchange(&self.residualNumbers, with: []))
     }
 
-    /// A chunk's messages as records that only the session accepts, wherever it is now.
+    /// Encodes a chunk's messages as records marked with the client ID, so that only the migrated session accepts them,
+    /// whichever node it is on now.
     package func records(of chunk: Int) -> ByteBuffer {
         let messages: SessionQueue = self.chunks[chunk]?.messages ?? SessionQueue()
         return self.shard.delivery.records(of: messages, markedFor: ClientID(text: self.clientID))

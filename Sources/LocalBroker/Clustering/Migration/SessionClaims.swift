@@ -325,7 +325,8 @@ extension Broker {
         _ done: (@Sendable (Bool) -> Void)?
     ) {
         let place = self.shared.laggingPeers.place(of: migration)
-        // Only sessions that refuse lagging peers are tracked. Others are found by client ID, unless they have ended.
+        // `laggingPeers` knows the slot only of sessions that are registered there. Look up any other session by client
+        // ID. A registered session without a slot has ended, so it is not looked up.
         let location =
             self.shared.laggingPeers.has(migration) ? nil : self.shared.directory.location(of: clientID)?.shard
         guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? location else {

@@ -64,7 +64,8 @@ extension Connection {
         }
     }
 
-    /// Returns whether the client may connect; nil if it has been refused.
+    /// Applies the hook's verdict. Returns whether the will passes the check, as a dropped will does; nil if the client
+    /// has been refused.
     private func settle(_ outcome: HookSeries<CheckedWill>.Outcome) -> Bool? {
         switch outcome {
         case .failure(let failure):

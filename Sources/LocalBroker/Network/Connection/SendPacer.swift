@@ -105,8 +105,8 @@ struct SendPacer {
 
     private static func seconds(_ time: TimeAmount) -> Float { Float(max(0, time.nanoseconds)) / 1e9 }
 
-    /// The system does not announce deliveries, so they are polled while messages are waiting. The pauses grow slowly,
-    /// so that a delivery is noticed within about an eighth of the time that it took.
+    /// The kernel does not signal when TCP has delivered bytes, so the socket is polled while messages are waiting.
+    /// Each pause is an eighth longer than the last, so polling adds about an eighth to the wait.
     ///
     /// - Returns: when to call `endPause`; nil if a pause is already in progress.
     mutating func beginPause() -> TimeAmount? {

@@ -437,7 +437,8 @@ public final class SQLiteStorage: Storage {
         var reason: String = plainDescription(of: error)
         if let error = error as? DatabaseError {
             reason = Self.reason(error)
-            // SQLite recognises only one of the errors that indicate a lack of space.
+            // SQLite does not report every lack of space as "full", so after any other error a test write finds out
+            // whether the disk is full or read-only.
             if operation != .read { obstacle = error.kind == .full ? .full : WriteObstacle.find(in: self.directory) }
         } else if error is SystemCallError {
             reason = "cannot write \(ChangeFile.name): \(reason)"

@@ -122,7 +122,7 @@ struct DeliveryHistoryTests {
         #expect(stored.unusedNames == names)
     }
 
-    @Test("a delivery history with too many message streams drops the smallest streams, except the one in use")
+    @Test("over its stream limit, a delivery history forgets the streams with fewest deliveries, except the one in use")
     func streams() {
         var history = DeliveryHistory()
         let all: [UInt64] = [1, 2, 3, 4, 5]

@@ -123,7 +123,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("releasing an in-process subscription's sequence and iterators removes its routes and its session")
+    @Test("dropping the last reference to an in-process subscription and its iterators removes its routes and session")
     func released() async throws {
         try await TestBroker.run { broker in
             func routes() -> Int { broker.broker.shared.routes.statistics().routeCount }

@@ -37,7 +37,9 @@ struct RetainedLevelTests {
         #expect(self.levels(store, "z", limit: limit).isEmpty)
     }
 
-    @Test("browsing retained topics omits a level whose messages are deleted, and continues past 10,000 deleted topics")
+    @Test(
+        "browsing retained topics hides a level with 20 deleted topics, and finds a topic that follows 10,000 deleted"
+    )
     func deleted() {
         let store = RetainedStore()
         for index in 1...10_000 { store.set("gone/\(index)", "", stamp: UInt64(index)) }

@@ -19,7 +19,9 @@ struct PromotedReplicaTests {
         )
     }
 
-    @Test("a session in a promoted replica has an older epoch than a session that was just created on a node")
+    @Test(
+        "a session loaded by a promoted replica ranks as older than one that a node created just before the promotion"
+    )
     func epochs() async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(
