@@ -18,6 +18,13 @@ DATA = "/var/lib/dunlin"
 # Only root can enter this folder.
 VAULT = "/var/lib/vault"
 AS_SERVICE = "setpriv --reuid=dunlin --regid=dunlin --init-groups"
+# Only a host with a join list and an address can write an invitation. Each script has a network namespace of its own.
+ADD_SEEDS = "echo DUNLIN_JOIN=10.0.0.1,10.0.0.2 >>/etc/dunlin/dunlin.env"
+INVITE = """
+ip link add eth0 type veth peer name other; ip address add 10.0.0.1/24 dev eth0
+ip link set eth0 up; ip link set other up
+dunlin invite -
+"""
 
 # Starts the node as the unit does. It is stopped when the script ends.
 START = f"""
@@ -151,14 +158,14 @@ with sqlite3.connect("{DATA}/dunlin.db") as database:
 
 def test_root_takes_no_settings_from_further_files_of_the_unit_that_the_service_user_can_change(host):
     drop_in = "/etc/systemd/system/dunlin.service.d/more.conf"
-    host.run(f"mkdir -p $(dirname {drop_in}); echo DUNLIN_SHARDS=1 >/etc/more.env")
-    host.run(f"cat >{drop_in}; dunlin invite -", "[Service]\nEnvironmentFile=/etc/more.env\n")
+    host.run(f"{ADD_SEEDS}; mkdir -p $(dirname {drop_in}); echo DUNLIN_SHARDS=1 >/etc/more.env")
+    host.run(f"cat >{drop_in}{INVITE}", "[Service]\nEnvironmentFile=/etc/more.env\n")
     for path in ("/etc/more.env", drop_in):
         assert f"the user dunlin can change {path}" in refusal(host, f"chown dunlin {path}; dunlin invite -")
         host.run(f"chown root {path}")
     host.run(f"cat >{drop_in}", f"[Service]\nEnvironmentFile=-{DATA}/missing.env\n")
     assert f"the user dunlin can change {DATA}/missing.env" in refusal(host, "dunlin invite -")
-    host.run(f"ln -sf /dev/null {drop_in}; dunlin invite -")
+    host.run(f"ln -sf /dev/null {drop_in}{INVITE}")
 
 
 def test_root_reaches_and_backs_up_its_own_node_in_a_directory_of_the_service_user(host):
@@ -183,8 +190,8 @@ def test_a_linked_folder_in_the_data_directory_gives_no_access_to_the_sockets_of
 
 
 def test_an_invitation_names_the_program_by_the_path_that_release_0_6_0_replaces(host):
-    host.run("install -D -m 644 deploy/gateway/keepalived.conf /etc/keepalived/keepalived.conf")
-    lines = host.run("dunlin invite -").splitlines()
+    host.run(f"{ADD_SEEDS}; install -D -m 644 deploy/gateway/keepalived.conf /etc/keepalived/keepalived.conf")
+    lines = host.run(INVITE).splitlines()
     keepalived = json.loads(base64.b64decode("".join(lines[3:-1])))["keepalived"]
     assert 'notify_master "/usr/local/bin/node wake' in keepalived
     assert "/usr/local/bin/dunlin" not in keepalived
