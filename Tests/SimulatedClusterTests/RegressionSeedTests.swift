@@ -14,6 +14,8 @@ struct RegressionSeedTests {
             (.all, 1_008_315_895),
             // A starting node published a will before it had the subscription table of a promoted replica.
             (.all, 466_654_692),
+            // The outbox still waited for a member that had returned and then left.
+            (.outages, 182_951_269),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
         ] as [(ClusterSimulation.FaultProfile, UInt64)]

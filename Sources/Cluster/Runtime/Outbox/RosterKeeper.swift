@@ -105,7 +105,11 @@ final class RosterKeeper {
     func update() {
         let now: NIODeadline = self.hub.loop.now
         self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
-        self.doubted = self.doubted.filter { now < $0.value.until }
+        // A member that has returned is no longer in doubt, even if it leaves again within the grace period.
+        self.doubted = self.doubted.compactMapValues { members, until in
+            let absent = members.filter { self.hub.peers[$0]?.incoming == nil }
+            return now < until && !absent.isEmpty ? (absent, until) : nil
+        }
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
         for entry in self.roster.all where entry.state != .released && self.hub.peers[entry.node.name] == nil {
             guard let failoverRecord: LinkHello.FailoverRecord = self.failover.core.failoverRecords[entry.node.name],
