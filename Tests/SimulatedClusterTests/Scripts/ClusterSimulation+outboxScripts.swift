@@ -113,6 +113,25 @@ extension ClusterSimulation {
         self.healWhilePublishing(publisher)
     }
 
+    func returnBriefly(_ roles: Roles) {
+        let isAwaited = { roles.third.process?.failover.outbox?.members.gaps.contains(.member(roles.primary.name)) }
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
+        self.runUntilViolation(milliseconds: 1_000)
+        self.end(roles.primary, notifiesPeers: true)
+        self.runUntilViolation(milliseconds: 4_000)
+        self.membership.delayedNews = [roles.primary.index, roles.third.index]
+        self.start(roles.primary)
+        self.wait("the third node expects the member to return") { isAwaited() == true }
+        self.membership.delayedNews = []
+        self.membership.updateAllViews(fast: true)
+        self.waitForRecovery()
+        self.stopGracefully(roles.primary)
+        self.runUntilViolation(milliseconds: 4_000)
+        if isAwaited() == true { self.reportViolation("the outbox waits for a member that has returned and left") }
+        self.startAndWait(roles.primary)
+        self.waitForRecovery()
+    }
+
     /// The subscriber's node and its replica node lose power. A new node replicates the third node's outbox, and then
     /// the third node's disk is lost.
     func loseDiskWithOutbox(_ roles: Roles) {

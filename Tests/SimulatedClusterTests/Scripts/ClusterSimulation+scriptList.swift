@@ -235,6 +235,8 @@ extension ClusterSimulation {
         /// A node joins and accepts messages after a member has failed, but before any node has declared the member
         /// dead.
         case joinBeforeDetection
+        /// A node returns after its failover, reaches one peer before the other, and leaves again at once.
+        case briefReturn
         /// A node starts while the subscription table of a promoted replica, whose primary has restarted, is delayed.
         case startBesidePromotion
         /// As `startBesidePromotion`, but the node learns of the promoted replica while it waits for stored routes.
@@ -278,7 +280,8 @@ extension ClusterSimulation {
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
                 .cleanStartBeforeAdoption, .outageDuringAdoption, .joinBeforeDetection:
                 true
-            case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
+            case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion,
+                .briefReturn:
                 true
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
@@ -337,7 +340,8 @@ extension ClusterSimulation {
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
                 .cleanStartBeforeAdoption, .outageDuringAdoption, .joinBeforeDetection:
                 .all
-            case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
+            case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion,
+                .briefReturn:
                 .all
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,

@@ -92,6 +92,7 @@ extension ClusterSimulation {
         case .deathBeforeRelease: self.dieBeforeRelease(roles)
         case .rollbackWithoutStorage: self.rollBackAfterDelivery(roles)
         case .outageDuringAdoption: self.loseHostDuringAdoption(roles)
+        case .briefReturn: self.returnBriefly(roles)
         case .joinBeforeDetection: self.joinBeforeDetection(roles)
         case .startBesidePromotion: self.startBesidePromotedReplica(roles, stallSeconds: 7)
         case .promotionOutlastsStartup: self.startBesidePromotedReplica(roles, stallSeconds: 20)
