@@ -41,6 +41,8 @@ from support.production_line import COUNT, ProductionLine
 # The session expiry of each reader. The first speaks MQTT 3.1.1.
 READERS = {"historian": None, "panel": YEAR}
 OUTAGES = [10 * MINUTE, 3 * HOUR, 10 * DAY, 100 * DAY]
+# A step can take 61 days and two of the longest outages, and a node warns 90 days before a certificate expires.
+CERTIFICATE_DAYS, RENEWAL_DAYS = 600, 400
 DISK_BYTES = scaled(32, 128) << 20
 # The alerts that the absence of a partner explains.
 ALONE = {"member_dead", "no_replica"}
@@ -172,7 +174,7 @@ class Lifetime:
         self._baseline = None
         flags = []
         if seed % 2:
-            flags, self._certificate_end = site.issue_certificate(500), 500 * DAY
+            flags, self._certificate_end = site.issue_certificate(CERTIFICATE_DAYS), CERTIFICATE_DAYS * DAY
         for box in site.boxes:
             box.flags += flags
             box.binary = OLD_BINARY
@@ -204,7 +206,7 @@ class Lifetime:
             self.finish_step(
                 is_planned=procedure in [*online, self.upgrade], allows_false_wills=procedure == self.partition
             )
-            if self._certificate_end and self._certificate_end < self.site.age + 300 * DAY:
+            if self._certificate_end and self._certificate_end < self.site.age + RENEWAL_DAYS * DAY:
                 self.renew(*boxes)
             self.skip(61 * DAY)
             self.site.settle()
@@ -307,8 +309,8 @@ class Lifetime:
 
     def renew(self, *boxes):
         if self._certificate_end:
-            self.site.issue_certificate(500)
-            self._certificate_end = self.site.age + 500 * DAY
+            self.site.issue_certificate(CERTIFICATE_DAYS)
+            self._certificate_end = self.site.age + CERTIFICATE_DAYS * DAY
         self.reload(*boxes)
 
     def reload(self, *boxes):
