@@ -9,15 +9,13 @@ struct ReplayDispatcher: Sendable {
     private typealias Process = ReplaySubscriber.Process
     private typealias Uses = [ReplayTickets.Key: ReplayTickets.Use]
 
-    /// If a node does not respond to a lookup within this time, it counts as failed for the clients that were connected
-    /// to it.
-    private static let lookupTimeout: TimeAmount = .seconds(1)
     /// How long SUBACK waits for a peer's messages.
     private static let fetchTimeout: TimeAmount = .seconds(5)
 
     private let replay: FailoverReplay
     private let cluster: ClusterService
     private let node: StatusCollector
+    private let finder: ReplayTicketFinder
     /// The granted tickets, kept for each connection's further subscriptions.
     private var granted: [ReplayTickets.Key: (ticket: ReplayTicket, time: UInt64)] = [:]
     private var mirrors: [Process: ReplayMirror] = [:]
@@ -25,6 +23,7 @@ struct ReplayDispatcher: Sendable {
 
     init(_ replay: FailoverReplay, cluster: ClusterService, node: StatusCollector) {
         (self.replay, self.cluster, self.node) = (replay, cluster, node)
+        self.finder = ReplayTicketFinder(replay: replay, cluster: cluster, node: node)
     }
 
     private var now: UInt64 { self.node.broker.nowMilliseconds }
@@ -57,11 +56,7 @@ struct ReplayDispatcher: Sendable {
         self.nextSweep = now.shifted(by: FailoverReplay.subscribeMilliseconds)
         self.granted = self.granted.filter { now.lead(over: $0.value.time) < 2 * FailoverReplay.subscribeMilliseconds }
         if self.granted.isEmpty { self.mirrors = [:] }
-        let contacts = await self.cluster.contacts()
-        self.replay.withTickets { tickets in
-            tickets.removeOpen { contacts.times[$0] == nil && !contacts.peers.contains($0) }
-            tickets.expire(now: now)
-        }
+        await self.finder.removeExpiredTickets()
     }
 
     private func isInTime(_ grant: (ticket: ReplayTicket, time: UInt64)) -> Bool {
@@ -69,45 +64,9 @@ struct ReplayDispatcher: Sendable {
     }
 
     private mutating func takeTickets(for clients: [ReplaySubscriber]) async -> Uses {
-        guard !clients.isEmpty else { return [:] }
-        let contacts = await self.cluster.contacts()
-        let responded = await withTaskGroup(of: Process?.self) { [self] group in
-            for peer in contacts.responsive { group.addTask { await self.lookUp(clients, at: peer) ? peer : nil } }
-            return await group.reduce(into: []) { $0.append($1) }
-        }
-        let (failures, now) = (contacts.times.filter { !responded.contains($0.key) }, self.now)
-        let earliest = now.shifted(by: -self.replay.milliseconds)
-        var uses: Uses = [:]
-        for client in clients where self.granted[client.key] == nil {
-            guard
-                let taken = self.replay.withTickets({
-                    $0.take(for: client, failures: failures, earliest: earliest, now: now)
-                })
-            else { continue }
-            self.granted[client.key] = (taken.ticket, now)
-            uses.merge(taken.uses) { $1 }
-        }
-        return uses
-    }
-
-    /// Asks a peer for the clients' tickets. A client can reconnect before its old node's update arrives, and a
-    /// restarted node has received no updates.
-    ///
-    /// - Returns: whether the peer responded. A peer without failover replay counts as not responding, which is
-    ///   harmless because it has reported no subscribers.
-    private func lookUp(_ clients: [ReplaySubscriber], at peer: Process) async -> Bool {
-        let startTime = self.now
-        guard
-            let response = try? await self.node.send(
-                ReplayLookup(clients: clients),
-                ofPeer: peer.name,
-                within: Self.lookupTimeout
-            )
-        else { return false }
-        self.replay.withTickets {
-            for subscriber in response.subscribers { $0.add(subscriber, shift: startTime.lead(over: response.now)) }
-        }
-        return true
+        let taken = await self.finder.takeTickets(for: clients)
+        for (key, ticket) in taken.tickets { self.granted[key] = (ticket, self.now) }
+        return taken.uses
     }
 
     /// - Returns: whether all running nodes have sent their messages.

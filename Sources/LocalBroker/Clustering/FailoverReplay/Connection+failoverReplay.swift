@@ -52,24 +52,6 @@ extension Connection {
         return isPending ? round : nil
     }
 
-    private func announce(_ subscriptions: [ReplayRound.Subscription], _ progress: ReplayProgress, of session: Session)
-    {
-        let before = progress.hasSubscribed ? progress.subscriber : nil
-        progress.onSubscribed(now: self.shard.nowMilliseconds)
-        if self.connect.isCleanStart || session.state.expirySeconds == 0 {
-            let (user, host) = (
-                session.state.userName?.text ?? "", self.remoteAddress?.ipAddress?.replacing("::ffff:", with: "") ?? ""
-            )
-            let kind = self.connect.assignedClientID == nil ? "named" : "anonymous"
-            progress.subscriber.aliases += subscriptions.prefix(
-                ReplaySubscriber.filtersMax - progress.subscriber.aliases.count
-            ).map {
-                ReplaySubscriber.hash(user, host, kind, String(decoding: $0.filter, as: UTF8.self))
-            }
-        }
-        if progress.subscriber != before { progress.replay.onEvent(.changed(progress.subscriber)) }
-    }
-
     /// Fetches and queues the round's messages. All nodes must already know its routes, so that every message is either
     /// replayed or delivered live.
     ///
@@ -152,23 +134,6 @@ extension Connection {
         }
         progress.onDelivered(message.id, now: now)
         return false
-    }
-
-    /// Leaves a `ReplayTicket` if the node, and not the client, has ended the connection.
-    func endReplay(of session: Session) {
-        guard let progress = self.replay.take(), progress.hasSubscribed else { return }
-        let now = self.shard.nowMilliseconds
-        progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
-        session.followsReplay = false
-        let isCutOff = self.hasLostVirtualAddress
-        guard isCutOff || [.ended(.serverShuttingDown), .ended(.useAnotherServer)].contains(self.ending) else {
-            return progress.replay.onEvent(.closed(progress.subscriber.key))
-        }
-        let unsent = [session.state.expirySeconds == 0 ? session.state.queue : nil, self.retainedGate?.takeMessages()]
-        var subscriber = progress.subscriber
-        subscriber.ticket = progress.ticket(unsent: unsent.compactMap(\.self), isOrderly: !isCutOff, now: now)
-        progress.replay.withTickets { $0.add(subscriber) }
-        progress.replay.onEvent(.changed(subscriber))
     }
 }
 
