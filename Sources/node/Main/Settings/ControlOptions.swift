@@ -6,7 +6,7 @@ import DunlinControl
 struct ControlOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Unix socket for admin commands: a path, a directory ending in /, or off.",
+            "Unix socket for admin commands: a path, a directory ending in /, or off. (default: depends on the user)",
             valueName: "path"
         )
     )

@@ -10,7 +10,7 @@ import Support
 /// All settings of a node, declared once, as flags. The configuration file and the environment have the same settings
 /// with the same names, and the flags' parser reads their values too (`Settings`).
 ///
-/// `docs/reference/configuration.md` describes each; a test compares the two.
+/// `scripts/settings_tables.py` writes their help into `docs/reference/configuration.md`.
 struct NodeOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Read settings from this YAML file.", valueName: "file"))
     var config: FilePath?
@@ -146,7 +146,10 @@ struct ClusterOptions: OptionsWithTraits {
     )
     var join: [HostPort] = []
 
-    @Option(help: "Node name, unique within the cluster.", transform: PlainName.node)
+    @Option(
+        help: "Node name, unique within the cluster. (default: the name stored in --data, otherwise the host name)",
+        transform: PlainName.node
+    )
     var name: String?
 
     @Option(
