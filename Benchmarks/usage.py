@@ -42,11 +42,16 @@ class Usage:
         )
 
 
+def thread_time(pid: int, thread: int) -> int:
+    """CPU nanoseconds. For a running thread, the value is up to one scheduler tick old."""
+    return int(Path(f"/proc/{pid}/task/{thread}/schedstat").read_text().split()[0])
+
+
 def thread_times(node: Node) -> Counter[int]:
     times: Counter[int] = Counter()
     for task in Path(f"/proc/{node.process.pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # An idle pool thread may exit.
-            times[int(task.name)] = int((task / "schedstat").read_text().split()[0])
+            times[int(task.name)] = thread_time(node.process.pid, int(task.name))
     return times
 
 
