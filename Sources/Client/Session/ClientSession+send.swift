@@ -5,10 +5,11 @@ extension ClientSession {
     /// Sends as many messages as the window allows, beginning with retransmissions from earlier connections.
     mutating func sendWaiting(from queue: inout some OutgoingQueue, _ now: NIODeadline) {
         guard let negotiated else { return }
+        if self.hasDeferredRequests { self.sendRequests() }
         while self.output.readableBytes < Self.outputBytesMax, self.inFlight.sentCount < negotiated.sendWindow {
             if let entry = self.inFlight.nextRepeated() {
                 self.resend(entry, negotiated, &queue, now)
-            } else if let message = queue.next() {
+            } else if self.hasFreePacketID, let message = queue.next() {
                 self.send(message, negotiated, &queue, now)
             } else {
                 return

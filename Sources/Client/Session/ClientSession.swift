@@ -58,6 +58,8 @@ struct ClientSession {
     var aliases = TopicAliases(maximum: 0)
     /// The packet identifiers of unacknowledged SUBSCRIBE and UNSUBSCRIBE packets.
     var requests: Set<UInt16> = []
+    /// `sendRequests` ran out of packet identifiers, and must be called again.
+    private(set) var hasDeferredRequests: Bool = false
     var lastRoute: (topic: [UInt8], route: SubscriptionTable.Route)?
     /// The numbers of messages sent, including retransmissions, and received.
     var sentCount: UInt64 = 0
@@ -67,6 +69,8 @@ struct ClientSession {
     init(filtersPerPacket: Int) {
         self.filtersPerPacket = filtersPerPacket
     }
+
+    var hasFreePacketID: Bool { self.inFlight.unsettledCount + self.requests.count < Int(UInt16.max) }
 
     /// Restores the state that an earlier process stored. Must be called before the first connection.
     mutating func restore(_ contents: QueueContents) {
@@ -99,10 +103,12 @@ struct ClientSession {
 
     // MARK: Requests
 
-    /// Sends the pending UNSUBSCRIBE and SUBSCRIBE packets.
+    /// Sends the pending UNSUBSCRIBE and SUBSCRIBE packets, as far as packet identifiers are free.
     mutating func sendRequests() {
         guard let negotiated else { return }
         while true {
+            self.hasDeferredRequests = !self.hasFreePacketID
+            if self.hasDeferredRequests { return }
             let packetID = self.inFlight.newPacketID { [requests] in requests.contains($0) }
             let packet: Packet
             if let ending = self.subscriptions.nextEnding(packetID: packetID, countMax: self.filtersPerPacket) {

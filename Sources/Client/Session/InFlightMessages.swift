@@ -18,6 +18,8 @@ struct InFlightMessages {
     private var entries = ShrinkingDeque<Entry>()
     /// The number of messages in flight on the current connection.
     private(set) var sentCount = 0
+    /// The number of packet identifiers that messages use.
+    private(set) var unsettledCount: Int = 0
     /// The index of the first entry that was not sent on the current connection.
     private var nextToRepeat = 0
     private var lastPacketID: UInt16 = 0
@@ -33,8 +35,10 @@ struct InFlightMessages {
     /// The messages whose exchanges are not complete.
     var unsettled: [OutgoingMessage] { self.entries.all.filter { !$0.isSettled }.map(\.message) }
 
-    /// Returns an identifier that is used by neither a message in flight nor a pending request.
+    /// Returns an identifier that is used by neither a message in flight nor a pending request. There must be one.
     mutating func newPacketID(besides isTaken: (UInt16) -> Bool) -> UInt16 {
+        // Filled at the first collision, so that each further candidate does not cost a search of all entries.
+        var used: Set<UInt16>?
         while true {
             self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
             // Identifiers are assigned in sequence, so after wrapping around, the first identifier that is still in use
@@ -43,13 +47,17 @@ struct InFlightMessages {
                 self.removeSettled()
                 continue
             }
-            if !self.isInSequence, self.has(self.lastPacketID) { continue }
+            if !self.isInSequence, used?.contains(self.lastPacketID) ?? self.has(self.lastPacketID) {
+                if used == nil { used = Set(self.entries.all.map(\.packetID)) }
+                continue
+            }
             if !isTaken(self.lastPacketID) { return self.lastPacketID }
         }
     }
 
     mutating func append(_ message: OutgoingMessage, as packetID: UInt16) {
         self.entries.append(Entry(packetID: packetID, message: message))
+        self.unsettledCount += 1
         self.sentCount += 1
         self.nextToRepeat += 1
     }
@@ -61,6 +69,7 @@ struct InFlightMessages {
             entry.isReleased = message.isReleased
             entry.isSent = false
             self.entries.append(entry)
+            self.unsettledCount += 1
             self.lastPacketID = message.packetID
         }
         self.removeSettled()
@@ -89,6 +98,7 @@ struct InFlightMessages {
         let receipt = self.entries[offset].message.receipt
         if self.entries[offset].isSent { self.sentCount -= 1 }
         self.entries[offset].isSettled = true
+        self.unsettledCount -= 1
         while !self.entries.isEmpty, self.entries[0].isSettled {
             _ = self.entries.popFirst()
             // The server may acknowledge a message that this connection has not sent again yet.
