@@ -16,6 +16,7 @@ The exit status is 0 if no scenario rises by more than the bound, 3 if one does,
 import argparse
 import json
 import os
+import random
 import re
 import select
 import shlex
@@ -29,13 +30,14 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cluster import Client
+from cluster import Client, packet, text
 from compare import make_mqload
 from storm import Storm
 
 TIMEOUT_SECONDS: int = 600
 BASELINE_MESSAGES: int = 1_000
 BASELINE_CONNECTS: int = 20
+BATCH_MESSAGES: int = 50
 # A node reads DUNLIN_ variables as settings. Fixed hash seeds make the counts repeatable.
 ENVIRONMENT: dict[str, str] = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")} | {
     "SWIFT_DETERMINISTIC_HASHING": "1"
@@ -54,13 +56,16 @@ class Scenario:
     is_connect: bool = False
     # Whether the messages are retained beforehand, and sent to one new subscription.
     is_replay: bool = False
+    # Whether QoS 1 messages are sent in fixed batches, one at a time. Otherwise the scheduling of the processes decides
+    # how many messages share the cost of a read, a link frame, a compression flush and a write.
+    is_batched: bool = False
 
 
 SCENARIOS: list[Scenario] = [
     Scenario("local-q0", qos=0, messages=20_000),
     Scenario("local-q1", qos=1, messages=10_000),
     Scenario("cross-node-q0", qos=0, messages=10_000, nodes=2),
-    Scenario("cross-node-q1", qos=1, messages=10_000, nodes=2),
+    Scenario("cross-node-q1", qos=1, messages=10_000, nodes=2, is_batched=True),
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
     Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
     Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True),
@@ -158,6 +163,45 @@ def send_messages(nodes: list[ProfiledNode], scenario: Scenario, messages: int) 
         sys.exit(f"{scenario.name}: {nodes[0].program} lost {lost} messages")
 
 
+class BatchClient(Client):
+    """Sends and acknowledges QoS 1 messages with one write for each batch."""
+
+    def publish_batch(self, topic: str, payloads: list[bytes]) -> int:
+        """Returns the size of a packet. The payloads must have equal lengths."""
+        packets = [
+            packet(0x32, text(topic) + number.to_bytes(2, "big") + payload)
+            for number, payload in enumerate(payloads, 1)
+        ]
+        self._socket.sendall(b"".join(packets))
+        self.take(4 * len(packets))
+        return len(packets[0])
+
+    def receive_batch(self, payloads: list[bytes], packet_size: int) -> None:
+        """Returns when the node has processed the acknowledgements."""
+        acknowledgements = b""
+        for payload in payloads:
+            received = self.take(packet_size)
+            if not received.endswith(payload):
+                sys.exit("a message was lost, duplicated or reordered")
+            acknowledgements += packet(0x40, received[-len(payload) - 2 : -len(payload)])
+        self._socket.sendall(acknowledgements + packet(0xC0, b""))
+        self.take(2)
+
+
+def send_batches(nodes: list[ProfiledNode], messages: int) -> None:
+    """Sends QoS 1 messages from the first node to the last. They compress equally well in every run."""
+    topic = f"run{nodes[0].dumps}/pr/0/v"
+    generator = random.Random(topic)
+    with closing(BatchClient(nodes[0])) as publisher, closing(BatchClient(nodes[-1])) as subscriber:
+        subscriber.subscribe(topic, qos=1)
+        for _ in range(messages // BATCH_MESSAGES):
+            payloads = [
+                json.dumps({f"temperature_of_sensor_{n}": generator.randrange(10**5, 10**6) for n in range(5)}).encode()
+                for _ in range(BATCH_MESSAGES)
+            ]
+            subscriber.receive_batch(payloads, publisher.publish_batch(topic, payloads))
+
+
 def replay_retained(node: ProfiledNode, messages: int) -> None:
     """Leaves only the replay for the next count."""
     prefix = f"run{node.dumps}"
@@ -175,6 +219,8 @@ def count(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> int:
         connect_and_disconnect(nodes[0], messages)
     elif scenario.is_replay:
         replay_retained(nodes[0], messages)
+    elif scenario.is_batched:
+        send_batches(nodes, messages)
     else:
         send_messages(nodes, scenario, messages)
     return sum(node.take_count() for node in nodes)
