@@ -169,6 +169,68 @@ def test_qos_0_does_not_overtake_qos_1(pair, link, readings):
         assert [room.packet()[0] for _ in messages] == [PUBLISH | qos << 1 for qos, _ in messages]
 
 
+@contextlib.contextmanager
+def subscribed_on_slow_link(pair, topic, bits_per_second):
+    """Yields a subscriber to the topic at QoS 1, and a publisher."""
+    with pair.connect(unique("room")) as room, pair.connect(unique("publisher")) as publisher:
+        room.send(wire.subscribe(topic, options=1, version=4))
+        assert room.packet()[0] == SUBACK
+        with pair.network.throttled(pair.client_host, bits_per_second):
+            yield room, publisher
+
+
+def publish_levels(publisher, topic, levels):
+    """Publishes a numbered message of 1,000 bytes at each QoS level, and returns the payloads."""
+    payloads = [f"{number:1000}".encode() for number in range(len(levels))]
+    packets = [wire.publish(topic, payloads[index], qos, index + 1, version=4) for index, qos in enumerate(levels)]
+    publisher.send(b"".join(packets))
+    return payloads
+
+
+def test_qos_0_does_not_overtake_qos_1_messages_that_wait_for_a_slow_link(pair):
+    topic = unique("plant/room")
+    with subscribed_on_slow_link(pair, topic, 1_000_000) as (room, publisher):
+        payloads = publish_levels(publisher, topic, [1] * 50 + [0, 0, 1] * 30 + [0] * 20)
+        assert [int(room.packet()[1][-1000:]) for _ in payloads] == list(range(len(payloads)))
+
+
+def test_replies_overtake_qos_0_messages_that_wait_behind_qos_1(pair):
+    topic = unique("plant/room")
+    with subscribed_on_slow_link(pair, topic, 200_000) as (room, publisher):
+        publish_levels(publisher, topic, [1] * 20 + [0] * 300)
+        publisher.send(wire.packet(PINGREQ))
+        while publisher.packet()[0] == PUBACK:
+            pass
+        device = SlowDevice(room)
+        while len(device.payloads) < 20:
+            device.receive()
+        device.request(wire.packet(PINGREQ), PINGRESP)
+        while device.receive() != PINGRESP:
+            pass
+        assert device.delays[PINGRESP][0] < 3 * 200_000 / 8, "more than 3 s of traffic preceded PINGRESP"
+
+
+def test_qos_0_messages_behind_qos_1_arrive_in_order_even_if_they_exceed_a_mebibyte(pair):
+    topic = unique("plant/room")
+    with subscribed_on_slow_link(pair, topic, 20_000_000) as (room, publisher):
+        payloads = publish_levels(publisher, topic, [1] * 500 + [0] * 1500)
+        packets = [room.packet() for _ in payloads]
+        assert [int(body[-1000:]) for kind, body in packets if kind == PUBLISH] == list(range(500, 2000))
+
+
+def test_qos_0_overtakes_qos_1_only_beyond_the_receive_maximum_of_a_client_that_does_not_acknowledge(pair):
+    topic = unique("plant/room")
+    with pair.open() as room, pair.connect(unique("publisher")) as publisher:
+        log_in(room, unique("room"), True, 5, b"\x21" + wire.u16(30))
+        room.send(wire.subscribe(topic, options=1))
+        assert room.packet()[0] == SUBACK
+        with pair.network.throttled(pair.client_host, 1_000_000):
+            publish_levels(publisher, topic, [1] * 50 + [0] * 20)
+            assert [int(room.packet()[1][-1000:]) for _ in range(50)] == [*range(30), *range(50, 70)]
+            publisher.send(wire.publish(topic, b"later", version=4))
+            assert room.packet()[1].endswith(b"later")
+
+
 def test_a_consumer_that_acknowledges_in_batches_gets_its_whole_window(pair):
     """Telegraf acknowledges messages only when it has written a batch of them."""
     window = 1000

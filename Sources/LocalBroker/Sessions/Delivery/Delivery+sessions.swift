@@ -85,18 +85,16 @@ extension Delivery {
             return
         }
         if message.id.isReconciled, receiver.share == 0, !self.shard.admitDowngraded(message, for: session) { return }
-        if isShared, !retain, receiver.subscriptionIdentifier == 0, message.expiry == 0,
-            !connection.topics.changesOutgoing
+        let identifier = receiver.subscriptionIdentifier
+        if connection.linkGate != nil, connection.holdForLink(message, retain: retain, identifier: identifier, session)
         {
+            // `pump` sends the message later.
+        } else if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing {
             self.template.withBytes(of: message, version: connection.version) {
                 connection.send(encoded: $0, payloadCount: message.payload.count)
             }
         } else {
-            connection.send(
-                message,
-                retain: retain,
-                subscriptionIdentifier: receiver.subscriptionIdentifier
-            )
+            connection.sendNow(message, retain: retain, subscriptionIdentifier: identifier)
         }
         let bytesMax: Int = self.shard.limits.queuedBytesMax
         if connection.progress.update(unsentBytes: connection.backlog, limit: bytesMax, now: self.shard.now) {
@@ -235,10 +233,14 @@ extension Delivery {
             }
         }
         guard let connection = session.connection else { return }
+        connection.linkGate?.onQueued()
         connection.pump()
         guard !session.isBridge else { return }
         if message.id.isWill { connection.closeWillGate(of: session) }
-        if session.state.queue.waitingCount > 0 { self.noteStuck() }
+        if session.state.queue.waitingCount > 0 {
+            self.noteStuck()
+            connection.closeLinkGate(of: session)
+        }
         self.applyBackpressure(for: session, connection, after: message, &context)
     }
 
