@@ -376,7 +376,7 @@ final class VirtualNode: @unchecked Sendable {
             configuration.maximumInflight = 1
         }
         if self.simulation.script == .replacedWorkers { configuration.queueMemoryBytes = 512 }
-        if [.presumedWills, .willAfterFalseWill].contains(self.simulation.script) {
+        if [.presumedWills, .lateRefutation, .willAfterFalseWill].contains(self.simulation.script) {
             configuration.failoverWillDelaySeconds = 2
         }
         self.simulation.pair?.apply(to: &configuration)

@@ -227,6 +227,9 @@ extension ClusterSimulation {
         /// A partition outlasts the delay of the wills of clients that stay connected, or are gone.
         /// Rule: A client that outlives its will is disconnected once, without a second will.
         case presumedWills
+        /// An isolated replica node returns with false wills, and reaches a third node before their clients' node does.
+        /// Rule: A third node waits for the refutation of a false will.
+        case lateRefutation
         /// Both sides of a partition write to one retained topic.
         /// Rule: Subscribers on both sides of a partition end on the winning retained value.
         case retainedConflict

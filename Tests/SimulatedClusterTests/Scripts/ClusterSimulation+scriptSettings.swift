@@ -51,7 +51,7 @@ extension ClusterSimulation.Script {
     var needsAccurateClocks: Bool {
         switch self {
         case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink, .reconnectStorm: true
-        case .frozenUnrelatedNode, .presumedWills, .retainedConflict: true
+        case .frozenUnrelatedNode, .presumedWills, .lateRefutation, .retainedConflict: true
         case .willsAfterRestart, .willsAfterUnreplicatedRestart: true
         default: false
         }
@@ -102,7 +102,7 @@ extension ClusterSimulation.Script {
             .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
             .all
         case .replacedWorkers, .deathDuringJobTransfer, .jobsForEmptyNode, .rollbackWithoutStorage: .crashes
-        case .presumedWills, .retainedConflict: .partitions
+        case .presumedWills, .lateRefutation, .retainedConflict: .partitions
         case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
         case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm, .willBehindReplay: .links
         }

@@ -118,6 +118,7 @@ extension ClusterSimulation {
         case .frozenUnrelatedNode: self.freezeUnrelatedNode(roles)
         case .abandonedConnect: self.abandonConnects(roles)
         case .reconnectStorm: self.reconnectAtOnce(roles)
+        case .lateRefutation: self.refuteWillsLate(roles)
         case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
         case .backlogAfterMigration: self.migrateBothWays(roles)
         case .migrationAroundHeal: self.migrateAroundHeal(roles)

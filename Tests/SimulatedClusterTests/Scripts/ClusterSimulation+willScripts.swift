@@ -58,6 +58,34 @@ extension ClusterSimulation {
         }
     }
 
+    func refuteWillsLate(_ roles: Roles) {
+        let watchers = [true, false].map {
+            self.join(roles.third, isPersistent: $0, subscribing: ["\(Self.willTopic)#"])
+        }
+        let devices = [true, false].map { self.addDevice(at: roles.primary, isPersistent: $0) }
+        let wills = devices.compactMap { self.latestWill(of: $0) }
+        self.runUntilViolation(milliseconds: 1_500)
+        self.isolate(roles.replicaNode)
+        self.wait("the wills are published", stepMilliseconds: 50) {
+            devices.allSatisfy { self.presence(of: $0, at: roles.replicaNode).map(wills.contains) == true }
+        }
+        // The primary's links are delayed, but no node declares it dead.
+        self.membership.ignoresPartitions = true
+        self.healPartition()
+        for other in [roles.replicaNode, roles.third] {
+            self.network.partition(roles.primary.site, other.site)
+            self.network.partition(other.site, roles.primary.site)
+        }
+        self.runUntilViolation(milliseconds: 5_000)
+        self.healPartition()
+        self.waitForRecovery()
+        self.finalCheck = { [unowned self] in
+            for watcher in watchers where !self.ledger.received(by: watcher.index).isDisjoint(with: wills) {
+                self.reportViolation("\(watcher.name) has received the will of a connected device")
+            }
+        }
+    }
+
     func reconnectAtOnce(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])

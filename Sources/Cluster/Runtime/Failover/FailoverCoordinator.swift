@@ -129,7 +129,7 @@ final class FailoverCoordinator {
         let now: NIODeadline = self.hub.loop.now
         self.outbox?.onUnlinked(peer)
         if peer.outgoing.primary == nil, !self.isPromotedReplica(peer.name) {
-            self.broker?.onMemberLost(peer.name, isOnly: !self.core.retainsHistory)
+            self.broker?.onMemberLost(peer.name, epoch: peer.epoch, isOnly: !self.core.retainsHistory)
             self.core.onAbsent(peer.name, now: now)
         }
         self.onDisturbance()

@@ -317,7 +317,11 @@ extension SessionMigration {
         }
         let missing: SessionQueue = session.state.merge(state, tail: tail, isBridge: session.isBridge)
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
-        let messages: SessionQueue = self.shard.wills.withoutSuperseded(missing)
+        let wills: WillOrdering = self.shard.wills
+        let messages: SessionQueue = wills.filterMerged(
+            missing,
+            isFromSoleLostPeer: wills.isAdoptedBySoleLostPeer(state)
+        )
         self.shard.retainedCatchUp.onMerged(messages, into: session)
         // The client may have received newer messages from the other copy, so superseded wills in this queue must not
         // follow them. No client has read from a provisional copy, or from one that arrived without its state.

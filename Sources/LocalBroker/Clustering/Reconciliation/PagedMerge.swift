@@ -21,6 +21,7 @@ final class PagedMerge {
     private let shard: Shard
     private let session: Session
     private let scan: TailScan?
+    private let isFromSoleLostPeer: Bool
     private var merge: QueueMerge
     /// The pages to merge. The first one is waiting for the scan.
     private var pages: [Page] = []
@@ -37,6 +38,7 @@ final class PagedMerge {
             ?? (shard.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce)
         self.shard = shard
         self.session = session
+        self.isFromSoleLostPeer = shard.wills.isAdoptedBySoleLostPeer(other)
         self.merge = QueueMerge(
             of: other,
             into: session.state,
@@ -101,7 +103,7 @@ final class PagedMerge {
         let messages: SessionQueue = exchange(&self.withheld, with: SessionQueue())
         let hadTail: Bool = session.state.queue.tail.count > 0
         let previous: UInt64 = session.state.queue.lastMessage
-        let current: SessionQueue = self.shard.wills.withoutSuperseded(messages)
+        let current: SessionQueue = self.shard.wills.filterMerged(messages, isFromSoleLostPeer: self.isFromSoleLostPeer)
         self.shard.retainedCatchUp.onMerged(current, into: session)
         self.shard.appendAndStore(current, to: session)
         self.scan?.skipAppended(after: previous)

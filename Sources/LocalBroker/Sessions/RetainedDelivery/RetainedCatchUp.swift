@@ -50,6 +50,9 @@ final class RetainedCatchUp {
     private static let backlogTimeMax: TimeAmount = .seconds(3)
     /// How long the store may take to catch up with a delivered value. Peers repair it after three heartbeats.
     private static let storeTimeMax: TimeAmount = .seconds(4)
+    /// How much longer a presumed will waits, so that its client's node can refute it. Links take two heartbeats to
+    /// relay the will's epoch and the answer. The rest covers a node that stalls too briefly to be declared dead.
+    private static let refutationTime: TimeAmount = .seconds(6)
     private static let deliveriesMax: Int = 100_000
     /// How many resent values a ledger remembers, so that their original messages are skipped.
     private static let restatedMax: Int = 4_096
@@ -302,7 +305,9 @@ final class RetainedCatchUp {
         for _ in 0..<Self.topicsPerTurn {
             guard let name: [UInt8] = self.ready.popLast() else { break }
             guard let topic: Topic = self.topics[name], topic.due <= now else { continue }
-            guard !self.awaitsStore(for: topic, named: name) else { continue }
+            guard !self.awaitsStore(for: topic, named: name), !self.awaitsRefutation(of: topic, named: name) else {
+                continue
+            }
             let owed: Set<ClientID> = self.owedClients(of: topic)
             // The pointer does not leave the closure.
             if topic.isRepaired || !owed.isEmpty, name.withUnsafeBytes({ self.send($0, topic, to: owed) }),
@@ -349,6 +354,17 @@ final class RetainedCatchUp {
             shared.observer.withLock { $0 }?.retainedValueRecovered(topic.unstored)
         }
         return true
+    }
+
+    /// Whether the topic's value is a presumed will that its client's node may still prove false.
+    private func awaitsRefutation(of topic: Topic, named name: [UInt8]) -> Bool {
+        guard topic.isRepaired, self.shard.now < topic.due + Self.refutationTime else { return false }
+        // The pointers do not leave the closures.
+        guard let entry: RetainedEntry = name.withUnsafeBytes({ self.shard.shared.retained.entry(topic: $0) }),
+            !entry.isTombstone
+        else { return false }
+        let id: MessageID = entry.withRecord { MessageRecord.identity(of: $0) }
+        return id.isPresumed && !self.shard.shared.wills.isSuperseded(id, asOf: UInt64.max)
     }
 
     private func owedClients(of topic: Topic) -> Set<ClientID> {

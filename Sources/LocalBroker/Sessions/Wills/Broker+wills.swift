@@ -39,8 +39,8 @@ extension Broker {
     /// A member has become unreachable.
     ///
     /// - Parameter isOnly: all other members are present.
-    package func onMemberLost(_ name: String, isOnly: Bool) {
-        self.shared.wills.soleLostPeer.withLock { $0 = isOnly ? name : nil }
+    package func onMemberLost(_ name: String, epoch: UInt64, isOnly: Bool) {
+        self.shared.wills.soleLostPeer.withLock { $0 = isOnly ? (name, epoch) : nil }
     }
 
     /// Whether this node has published a will of the client within the last few seconds.

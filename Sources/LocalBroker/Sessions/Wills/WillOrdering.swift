@@ -189,15 +189,21 @@ struct WillOrdering {
 
     /// Whether a will from a peer may be routed. If not, it is counted as superseded.
     func admit(_ will: MessageID, from peer: PeerSlot) -> Bool {
-        // Drop a presumed will if its sender is the only peer that this node has lost. The client's node has then not
-        // failed, and publishes the will when it is due. This node cannot know that for a connection that began before
-        // its own start, so such a will gets the ordinary check.
-        guard will.isPresumed, will.sequence >= self.registry.startStamp,
-            let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
-            self.registry.soleLostPeer.withLock({ $0 == name })
+        guard let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
+            self.registry.soleLostPeer.withLock({ $0?.name == name }), self.dropsFromSoleLostPeer(will)
         else { return self.admit(will, isOwn: false) }
-        self.shard.statistics.willsSuperseded += 1
         return false
+    }
+
+    /// Whether a message from the only peer that this node has lost is a will that must be dropped. Such a will is
+    /// counted as superseded.
+    ///
+    /// If that peer has presumed a will, the client's node has not failed, and publishes the will when it is due. This
+    /// node cannot know that for a connection that began before its own start.
+    private func dropsFromSoleLostPeer(_ id: MessageID) -> Bool {
+        guard id.isPresumed, id.sequence >= self.registry.startStamp else { return false }
+        self.shard.statistics.willsSuperseded += 1
+        return true
     }
 
     /// Records that a subscriber has received a presumed will. If the will's client is still connected, it is
@@ -273,6 +279,28 @@ struct WillOrdering {
     /// Filters waiting messages before they are appended to a queue that was filled elsewhere, and that may therefore
     /// contain messages of later connections. The result is only suitable for appending.
     func withoutSuperseded(_ messages: SessionQueue, asOf serial: UInt64 = .max) -> SessionQueue {
+        Self.removing(from: messages) { self.drops($0.asQueued, asOf: serial) }
+    }
+
+    /// Whether the only peer that this node has lost had adopted this copy of one of this node's sessions. The wills in
+    /// its queue were then published during the partition.
+    func isAdoptedBySoleLostPeer(_ copy: SessionState) -> Bool {
+        guard copy.provisional?.original.node == self.shard.shared.nodeEpoch.load(ordering: .relaxed),
+            let source: UInt64 = copy.ledger?.homes.last?.node
+        else { return false }
+        return self.registry.soleLostPeer.withLock { $0?.epoch == source }
+    }
+
+    /// Filters the messages that a merge adds to a session, as `withoutSuperseded` does.
+    ///
+    /// - Parameter isFromSoleLostPeer: the result of `isAdoptedBySoleLostPeer` for the copy that had the messages.
+    func filterMerged(_ messages: SessionQueue, isFromSoleLostPeer: Bool) -> SessionQueue {
+        Self.removing(from: messages) {
+            isFromSoleLostPeer && self.dropsFromSoleLostPeer($0) || self.drops($0.asQueued)
+        }
+    }
+
+    private static func removing(from messages: SessionQueue, where dropsWill: (MessageID) -> Bool) -> SessionQueue {
         var hasWills: Bool = false
         messages.forEachWaiting { _, record in
             if MessageRecord.read(record)?.id.isWill == true { hasWills = true }
@@ -280,7 +308,7 @@ struct WillOrdering {
         guard hasWills else { return messages }
         var kept: SessionQueue = SessionQueue()
         messages.forEachWaiting { entry, record in
-            if let message = MessageRecord.read(record), self.drops(message.id.asQueued, asOf: serial) { return }
+            if let message = MessageRecord.read(record), dropsWill(message.id) { return }
             _ = kept.add(migrated: record, entry)
         }
         return kept

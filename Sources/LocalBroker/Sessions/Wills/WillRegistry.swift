@@ -40,6 +40,8 @@ import Synchronization
 ///   handles devices that have meanwhile returned with another client ID.
 /// - After a network partition, a connection whose will was presumed takes a higher epoch, which supersedes the false
 ///   will. If a subscriber has already received it, the client is disconnected, so that it announces itself again.
+/// - A third node can receive a false will before it learns of that higher epoch. If the sender is the only peer that it
+///   has lost, it drops the will from links and merged queues. `RetainedCatchUp` waits before it sends a presumed will.
 /// - If the log has forgotten a connection, a stale will can get through, but a valid will is never dropped.
 /// - If a connection receives data more than 5 s after its node learned of a higher epoch, it has not been replaced.
 ///   Within a second it takes that epoch plus 1 and is announced again, and its will is stored again.
@@ -95,7 +97,7 @@ final class WillRegistry: Sendable {
     /// The node had peers before it restarted.
     let hasPreviousPeers: Atomic<Bool> = Atomic(false)
     /// The peer that this node lost last, if all others were present then and have been since.
-    let soleLostPeer = Mutex<String?>(nil)
+    let soleLostPeer = Mutex<(name: String, epoch: UInt64)?>(nil)
     /// Stored wills have been loaded, and the subscriptions of the other nodes may not be known yet.
     let awaitsRoutes = Atomic<Bool>(false)
     /// For a promoted replica, the records of the wills that it has published.

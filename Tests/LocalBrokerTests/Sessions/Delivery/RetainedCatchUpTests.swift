@@ -138,10 +138,19 @@ struct RetainedCatchUpTests {
     func revokedWill(isDelivered: Bool) throws {
         let bench = try Bench()
         bench.repairWill(epoch: 8, counter: 2, isPresumed: true)
-        if isDelivered { try bench.expect(["offline"], afterSeconds: 2) }
+        if isDelivered { try bench.expect(["offline"], afterSeconds: 8) }
         bench.repair("", counter: 5)
         try bench.expect(isDelivered ? [""] : [], afterSeconds: 3)
         #expect(bench.retained == nil)
+    }
+
+    @Test("a subscriber does not receive a presumed retained will that its client's node refutes five seconds later")
+    func lateRefutation() throws {
+        let bench = try Bench()
+        bench.repairWill(epoch: 8, counter: 2, isPresumed: true)
+        try bench.expect([], afterSeconds: 5)
+        bench.shard.shared.wills.note([AcceptedConnection(ClientID(text: "device"), epoch: 10)], nowSeconds: 0)
+        try bench.expect([], afterSeconds: 20)
     }
 
     @Test("two retained messages with the same topic and timestamp but different payloads are both delivered")

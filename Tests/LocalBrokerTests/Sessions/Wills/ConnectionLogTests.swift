@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 import TestSupport
 import Testing
 
@@ -100,6 +101,30 @@ struct ConnectionLogTests {
         #expect(!shard.wills.drops(will, mergedAt: 20))
         shard.shared.wills.note([self.connection(1, 14)], nowSeconds: 0)
         #expect(shard.wills.drops(will, mergedAt: 20))
+        withExtendedLifetime(broker) {}
+    }
+
+    @Test(
+        "a merge drops a presumed will only if the only peer that this node has lost had adopted the session from it",
+        arguments: ["adopted", "other peer", "several lost", "other primary", "resumed", "proven"]
+    )
+    func mergedFromLostPeer(variant: String) throws {
+        let broker = try VirtualBroker(.test(), shardCount: 1)
+        let shard = broker.shards[0]
+        shard.shared.nodeEpoch.store(1, ordering: .relaxed)
+        if variant != "several lost" { shard.shared.wills.soleLostPeer.withLock { $0 = ("standby", 2) } }
+        var copy = SessionState()
+        let original = SessionHome(node: variant == "other primary" ? 3 : 1, number: 1)
+        if variant != "resumed" { copy.provisional = ProvisionalSession(original: original) }
+        copy.updateLedger { $0.addHome(SessionHome(node: variant == "other peer" ? 3 : 2, number: 1)) }
+        withMessage(topic: "w", payload: "gone") { (message: MessageView) -> Void in
+            var will = message
+            will.id = MessageID(willOf: self.connection(1, shard.shared.wills.startStamp + 10))
+            if variant != "proven" { will.id.markPresumed() }
+            copy.queue.append(will, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+        }
+        let kept = shard.wills.filterMerged(copy.queue, isFromSoleLostPeer: shard.wills.isAdoptedBySoleLostPeer(copy))
+        #expect(kept.waitingCount == (variant == "adopted" ? 0 : 1))
         withExtendedLifetime(broker) {}
     }
 
