@@ -19,6 +19,15 @@ struct ReplayUpdate: ControlRequest {
     var isFirst: Bool
     var changed: [ReplaySubscriber] = []
     var closed: [ReplaySubscriber.Key] = []
+    /// Tickets of any node that have been used. Release 0.6.0 omits and ignores the field.
+    var uses: [ReplayTickets.Key: ReplayTickets.Use]?
+}
+
+/// Asks a peer to respond once its clients have been sent all messages that precede this request on the link.
+struct ReplayConfirmation: ControlRequest {
+    typealias Response = [String: String]
+
+    static let command: String = "replay-confirm"
 }
 
 /// Asks a peer for its records of these clients' earlier connections, which determine where their replays begin.

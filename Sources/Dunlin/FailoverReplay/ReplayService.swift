@@ -13,7 +13,17 @@ import Foundation
 
 /// Runs `--failover-replay` between nodes: it reports this node's subscribers, and responds to the peers' requests.
 final class ReplayService: Sendable {
-    private typealias Feed = PeerChangeFeed<ReplaySubscriber.Key, ReplaySubscriber>
+    private typealias Feed = PeerChangeFeed<FeedKey, FeedEntry>
+
+    private enum FeedKey: Hashable {
+        case subscriber(ReplaySubscriber.Key)
+        case use(ReplaySubscriber.Key)
+    }
+
+    private enum FeedEntry {
+        case subscriber(ReplaySubscriber)
+        case use(ReplaySubscriber.Key, ReplayTickets.Use)
+    }
 
     private struct State {
         var replay: FailoverReplay?
@@ -68,6 +78,7 @@ final class ReplayService: Sendable {
             $0.tasks = [
                 Task { for await _ in self.changes.stream { await self.sendUpdates(from: node, replay) } },
                 Task { await self.serve(ReplayDispatcher(replay, cluster: self.cluster, node: node)) },
+                Task { await ReplayConfirmer(replay, cluster: self.cluster, node: node).run() },
                 Task {
                     // Tickets and mirrors must expire even if no client connects. Cancellation ends the loop.
                     while (try? await Task.sleep(for: Self.sweepInterval)) != nil { self.requests.continuation.yield() }
@@ -87,11 +98,13 @@ final class ReplayService: Sendable {
 
     func addRequests(to router: inout ControlRouter) {
         router.add(ReplayUpdate.self) { update in
-            let shift = self.broker.nowMilliseconds.lead(over: update.now)
+            let now = self.broker.nowMilliseconds
+            let shift = now.lead(over: update.now)
             self.changeTickets { tickets in
+                tickets.note(update.uses ?? [:], now: now)
                 if update.isFirst { tickets.removeOpen { $0 == update.process } }
-                for subscriber in update.changed { tickets.add(subscriber, shift: shift) }
-                for key in update.closed { tickets.remove(key) }
+                for subscriber in update.changed { tickets.addReported(subscriber, shift: shift, now: now) }
+                for key in update.closed { tickets.onClosed(key, now: now) }
             }
             return [:]
         }
@@ -99,15 +112,19 @@ final class ReplayService: Sendable {
             let (replay, contacts, now) = (
                 try self.running(), await self.cluster.contacts(), self.broker.nowMilliseconds
             )
-            let failures = contacts.times.filter { !contacts.responsive.contains($0.key) }
-            let found = lookup.clients.map { client in
-                replay.withTickets {
-                    $0.candidates(for: client, failures: failures, earliest: now.shifted(by: -replay.milliseconds))
-                }
+            let failures = replay.withTickets { $0.confirmed(contacts.times) }.filter {
+                !contacts.responsive.contains($0.key)
             }
-            let latest = Set(found.compactMap(\.last))
-            let subscribers = (Array(latest) + Set(found.joined()).subtracting(latest)).prefix(Self.candidatesMax)
-            return ReplayLookup.Response(now: now, subscribers: Array(subscribers))
+            let (clients, earliest) = (
+                Array(lookup.clients.prefix(Self.candidatesMax)), now.shifted(by: -replay.milliseconds)
+            )
+            let subscribers = replay.withTickets { $0.candidates(for: clients, failures: failures, earliest: earliest) }
+            return ReplayLookup.Response(now: now, subscribers: subscribers)
+        }
+        router.add(ReplayConfirmation.self) { _ in
+            // The first pass hands the messages to their subscribers' shards, and the second to the sockets.
+            for _ in 0..<2 { await self.broker.finishTicks() }
+            return [:]
         }
         router.add(ReplayFetch.self) { await self.respond($0) }
     }
@@ -129,7 +146,7 @@ final class ReplayService: Sendable {
             bytes: Data(part.bytes),
             end: buffer.end,
             evictedThrough: buffer.evictedThrough,
-            contacts: contacts.times
+            contacts: replay?.withTickets { $0.confirmed(contacts.times) } ?? contacts.times
         )
     }
 
@@ -147,8 +164,10 @@ final class ReplayService: Sendable {
     private func onEvent(_ event: FailoverReplay.Event) {
         switch event {
         case .changed(let subscriber):
-            self.changeFeed { $0.update(subscriber.key, to: subscriber, isFinal: !subscriber.isOpen) }
-        case .closed(let key): self.changeFeed { $0.update(key, to: nil) }
+            self.changeFeed {
+                $0.update(.subscriber(subscriber.key), to: .subscriber(subscriber), isFinal: !subscriber.isOpen)
+            }
+        case .closed(let key): self.changeFeed { $0.update(.subscriber(key), to: nil) }
         case .request(let request):
             self.state.withLock { $0.requests.append(request) }
             self.requests.continuation.yield()
@@ -160,6 +179,8 @@ final class ReplayService: Sendable {
             let requests = self.state.withLock { exchange(&$0.requests, with: []) }
             for start in stride(from: 0, to: requests.count, by: Self.candidatesMax) where !Task.isCancelled {
                 await dispatcher.serve(Array(requests[start...].prefix(Self.candidatesMax)))
+                // Report the tickets that were used.
+                self.changes.continuation.yield()
             }
             await dispatcher.sweep()
         }
@@ -173,8 +194,10 @@ final class ReplayService: Sendable {
     private func restartFeed(for peer: String, _ replay: FailoverReplay) {
         guard !peer.isPromotedReplicaName else { return }
         self.changeFeed { feed in
-            let tickets = replay.withTickets { $0.unused(of: replay.process) }
-            feed.restart(for: peer, adding: tickets.map { ($0.key, $0) })
+            let (tickets, uses) = replay.withTickets { ($0.unused(of: replay.process), $0.allUses) }
+            var entries: [(FeedKey, FeedEntry)] = tickets.map { (.subscriber($0.key), .subscriber($0)) }
+            for (key, use) in uses { entries.append((.use(key), .use(key, use))) }
+            feed.restart(for: peer, adding: entries)
         }
     }
 
@@ -182,21 +205,33 @@ final class ReplayService: Sendable {
         // The pause turns a burst of subscriptions into one update. It cannot fail, as this task is never cancelled.
         try? await Task.sleep(for: Self.batchTime)
         while true {
-            let (pages, now) = self.state.withLock { ($0.feed.takePages(), self.broker.nowMilliseconds) }
+            let uses = replay.withTickets { $0.takeUnreportedUses() }
+            let (pages, now) = self.state.withLock { state in
+                for (key, use) in uses { state.feed.update(.use(key), to: .use(key, use), isFinal: true) }
+                return (state.feed.takePages(), self.broker.nowMilliseconds)
+            }
             guard !pages.isEmpty else { return }
             await withDiscardingTaskGroup { group in
                 for page in pages {
-                    let update = ReplayUpdate(
-                        process: replay.process,
-                        now: now,
-                        isFirst: page.isFirst,
-                        changed: Array(page.changed.values),
-                        closed: page.removed
-                    )
+                    let update = Self.update(for: page, of: replay.process, now: now)
                     group.addTask { await self.send(update, to: page.peer, from: node, replay) }
                 }
             }
         }
+    }
+
+    private static func update(for page: Feed.Page, of process: ReplaySubscriber.Process, now: UInt64) -> ReplayUpdate {
+        var update = ReplayUpdate(process: process, now: now, isFirst: page.isFirst)
+        var uses: [ReplayTickets.Key: ReplayTickets.Use] = [:]
+        for entry in page.changed.values {
+            switch entry {
+            case .subscriber(let subscriber): update.changed.append(subscriber)
+            case .use(let key, let use): uses[key] = use
+            }
+        }
+        for case .subscriber(let key) in page.removed { update.closed.append(key) }
+        update.uses = uses
+        return update
     }
 
     private func send(

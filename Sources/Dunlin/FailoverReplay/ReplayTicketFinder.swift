@@ -39,7 +39,8 @@ struct ReplayTicketFinder: Sendable {
             for peer in contacts.responsive { group.addTask { await self.lookUp(clients, at: peer) ? peer : nil } }
             return await group.reduce(into: []) { $0.append($1) }
         }
-        let (failures, now) = (contacts.times.filter { !responded.contains($0.key) }, self.now)
+        let failures = self.replay.withTickets { $0.confirmed(contacts.times) }.filter { !responded.contains($0.key) }
+        let now = self.now
         let earliest = now.shifted(by: -self.replay.milliseconds)
         var result = Taken()
         for client in clients where result.tickets[client.key] == nil {
@@ -68,8 +69,9 @@ struct ReplayTicketFinder: Sendable {
                 within: Self.lookupTimeout
             )
         else { return false }
+        let (shift, now) = (startTime.lead(over: response.now), self.now)
         self.replay.withTickets {
-            for subscriber in response.subscribers { $0.add(subscriber, shift: startTime.lead(over: response.now)) }
+            for subscriber in response.subscribers { $0.addReported(subscriber, shift: shift, now: now) }
         }
         return true
     }

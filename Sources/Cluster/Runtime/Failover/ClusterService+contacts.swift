@@ -22,6 +22,25 @@ extension ClusterService {
         }
     }
 
+    /// Sends the messages that the broker has collected for the peers.
+    ///
+    /// - Returns: how many messages have been sent to each peer in total. It omits a peer whose link is down or still
+    ///   has unsent messages, which a request would overtake.
+    package func sendCollectedMessages() async -> [ReplaySubscriber.Process: UInt64] {
+        await self.run {
+            var counts: [ReplaySubscriber.Process: UInt64] = [:]
+            for peer in self.state.value.hub.peers.values where !peer.name.isPromotedReplicaName {
+                guard peer.outgoing.isSending else { continue }
+                peer.outgoing.collect()
+                if peer.outgoing.sender.hasUnsent { peer.outgoing.drain() }
+                guard !peer.outgoing.sender.hasUnsent else { continue }
+                counts[ReplaySubscriber.Process(name: peer.name, epoch: peer.epoch)] =
+                    peer.outgoing.sender.counters.sent
+            }
+            return counts
+        } ?? [:]
+    }
+
     package func contacts() async -> Contacts {
         await self.run {
             let (hub, now) = (self.state.value.hub, self.loop.now)

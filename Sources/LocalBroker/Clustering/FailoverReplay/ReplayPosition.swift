@@ -2,15 +2,33 @@ import Protocol
 
 /// Tracks how far a connection has received each stream of messages, which determines its `ReplayTicket`. A value
 /// without I/O or clock.
+///
+/// A message counts as delivered once the session has it. When the connection ends, the ticket goes back to the first
+/// message that is still queued, or that the client's TCP stack has not acknowledged. To find the latter, the bytes to
+/// the client are divided into short *segments*, and the first message of each stream in a segment is remembered.
 struct ReplayPosition {
+    private struct Mark {
+        /// The offset in the connection's bytes at which the next segment begins, if there is one.
+        var segmentEnd: UInt64 = .max
+        var id: MessageID
+    }
+
     /// How long any message may have been in transit when a connection ends.
     private static let transitMilliseconds: Int64 = 2_000
-    /// Limits the streams that are tracked, because each restart of a node begins new ones.
-    private static let streamsMax: Int = 256
+    /// The limits of a segment, and thus of the acknowledged messages that a ticket includes.
+    private static var segmentBytes: UInt64 { 2_048 }
+    private static var segmentMilliseconds: Int64 { 100 }
+    /// TCP may delay the acknowledgement of this many bytes, although the client has them.
+    private static let delayedBytesMax: UInt64 = UInt64(SendPacer.windowMin)
+    /// With fewer marks, removing them is not worth a system call.
+    private static let marksMin: Int = 32
 
     private let replayMilliseconds: Int64
-    private var subscribedAt: UInt64?
+    private(set) var subscribedAt: UInt64?
     private var delivered: [UInt64: (sequence: UInt64, time: UInt64)] = [:]
+    private var marks: [Mark] = []
+    private var marksMax: Int = Self.marksMin
+    private var segment: (end: UInt64, until: UInt64, firstMark: Int) = (0, 0, 0)
 
     init(replayMilliseconds: Int64) {
         self.replayMilliseconds = replayMilliseconds
@@ -25,36 +43,62 @@ struct ReplayPosition {
     mutating func onDelivered(_ id: MessageID, now: UInt64) {
         guard id.isPresent else { return }
         self.delivered[id.stream] = (max(self.delivered[id.stream]?.sequence ?? 0, id.sequence), now)
-        guard self.delivered.count > Self.streamsMax else { return }
+        guard self.delivered.count > ReplayTicket.streamsMax else { return }
         // Keep only the most recently used streams. Streams can accumulate quickly, because each will has its own.
-        let recent = self.delivered.sorted { $0.value.time > $1.value.time }.prefix(Self.streamsMax / 2)
+        let recent = self.delivered.sorted { $0.value.time > $1.value.time }.prefix(ReplayTicket.streamsMax / 2)
         self.delivered = Dictionary(uniqueKeysWithValues: recent.map { ($0.key, $0.value) })
+    }
+
+    /// - Parameter offset: where the message begins in the connection's bytes.
+    /// - Returns: whether `onAcknowledged` must be called, because there are many marks or old ones.
+    mutating func onSending(_ id: MessageID, at offset: UInt64, now: UInt64) -> Bool {
+        var hasOldMarks = false
+        if offset >= self.segment.end || now >= self.segment.until {
+            hasOldMarks = !self.marks.isEmpty && now >= self.segment.until.shifted(by: Self.transitMilliseconds)
+            for index in self.segment.firstMark..<self.marks.count { self.marks[index].segmentEnd = offset }
+            self.segment = (offset + Self.segmentBytes, now.shifted(by: Self.segmentMilliseconds), self.marks.count)
+        }
+        if id.isPresent, !self.marks[self.segment.firstMark...].contains(where: { $0.id.stream == id.stream }) {
+            self.marks.append(Mark(id: id))
+        }
+        return hasOldMarks || self.marks.count >= self.marksMax
+    }
+
+    /// - Parameter offset: the client's TCP stack has acknowledged all bytes before it.
+    mutating func onAcknowledged(through offset: UInt64) {
+        let count = self.marks.prefix { $0.segmentEnd <= offset }.count
+        self.marks.removeFirst(count)
+        self.segment.firstMark -= count
+        self.marksMax = max(Self.marksMin, 2 * self.marks.count)
     }
 
     /// - Parameters:
     ///   - unsent: the messages that end with the connection.
-    ///   - isOrderly: the bytes that were written to the socket will reach the client.
-    func ticket(unsent: [SessionQueue], isOrderly: Bool, now: UInt64) -> ReplayTicket {
+    ///   - unacknowledged: the offsets of the bytes that the client's TCP stack has not acknowledged.
+    ///   - isOrderly: false if the client has been unreachable for an unknown time.
+    func ticket(unsent: [SessionQueue], unacknowledged: Range<UInt64>, isOrderly: Bool, now: UInt64) -> ReplayTicket {
         let since = now.shifted(by: -Self.transitMilliseconds)
         var ticket = ReplayTicket(time: now, since: max(since, self.subscribedAt ?? 0))
         guard isOrderly else { return ticket }
-        var delivered = self.delivered.filter { $0.value.time >= since }.mapValues(\.sequence)
-        var rewound: Set<UInt64> = []
+        var rewound: [UInt64: UInt64] = [:]
+        func rewind(to id: MessageID) { rewound[id.stream] = min(rewound[id.stream] ?? .max, id.sequence &- 1) }
+        if unacknowledged.upperBound - unacknowledged.lowerBound > Self.delayedBytesMax {
+            for mark in self.marks where mark.segmentEnd > unacknowledged.lowerBound { rewind(to: mark.id) }
+        }
         for queue in unsent {
             queue.forEachWaiting { _, record in
-                guard let id = MessageRecord.read(record)?.id, id.isPresent, rewound.insert(id.stream).inserted else {
-                    return
-                }
-                delivered[id.stream] = id.sequence &- 1
+                if let id = MessageRecord.read(record)?.id, id.isPresent { rewind(to: id) }
             }
         }
         if !rewound.isEmpty {
-            // The unsent messages can be older than `transitMilliseconds`, so the replay must start earlier.
-            delivered.merge(self.delivered.mapValues(\.sequence)) { own, _ in own }
+            // The missed messages can be older than `transitMilliseconds`, so the replay must start earlier.
             ticket.since = max(now.shifted(by: -self.replayMilliseconds), self.subscribedAt ?? 0)
         }
+        let delivered = self.delivered.filter { !rewound.isEmpty || $0.value.time >= since }.mapValues(\.sequence)
         ticket.delivered = Dictionary(
-            uniqueKeysWithValues: delivered.prefix(Self.streamsMax).map { ($0.key, $0.value) }
+            uniqueKeysWithValues: delivered.merging(rewound) { $1 }.prefix(ReplayTicket.streamsMax).map {
+                ($0.key, $0.value)
+            }
         )
         return ticket
     }

@@ -37,6 +37,11 @@ package struct ReplaySubscriber: Codable, Hashable, Sendable {
 
 /// Where a client's replay begins.
 package struct ReplayTicket: Codable, Hashable, Sendable {
+    /// How long before the last contact with a failed node the replay for its clients begins.
+    package static let overlapMilliseconds: Int64 = 100
+    /// Limits the streams in `delivered`, because each restart of a node begins new ones.
+    static let streamsMax: Int = 256
+
     /// When the connection ended.
     package var time: UInt64
     /// No earlier message is replayed. It precedes `time` by as long as a message may have been in transit.
@@ -47,5 +52,22 @@ package struct ReplayTicket: Codable, Hashable, Sendable {
     package var failed: ReplaySubscriber.Process?
 
     /// The start of a replay for the clients of a node that last confirmed messages at this time.
-    package static func start(afterContactAt time: UInt64) -> UInt64 { time.shifted(by: -100) }
+    package static func start(afterContactAt time: UInt64) -> UInt64 { time.shifted(by: -Self.overlapMilliseconds) }
+
+    /// This ticket without the messages that the client of an earlier one has received.
+    func advanced(past earlier: ReplayTicket) -> ReplayTicket {
+        guard earlier.time >= self.since else { return self }
+        var ticket = self
+        ticket.since = max(self.since, earlier.since)
+        ticket.delivered.merge(earlier.delivered, uniquingKeysWith: max)
+        if ticket.delivered.count > Self.streamsMax { (ticket.since, ticket.delivered) = (self.time, [:]) }
+        return ticket
+    }
+}
+
+extension ReplayTicket {
+    /// - Parameter time: the last contact with the process.
+    init(failureOf process: ReplaySubscriber.Process, at time: UInt64) {
+        self.init(time: time, since: Self.start(afterContactAt: time), failed: process)
+    }
 }

@@ -1,5 +1,14 @@
 /// Tracks the subscribers of all nodes, and matches new connections with interrupted ones. A value without I/O or
-/// clock.
+/// clock. The work for one client does not grow with the number of clients.
+///
+/// A client that keeps its ID is the *owner* of its ticket. Any other client is matched *by alias*, so it may be any of
+/// several similar clients, or one that has already returned. In doubt, it gets less rather than a duplicate:
+///
+/// - It can use only a ticket of the latest interruption, and starts at the furthest position of all similar clients.
+/// - When a connection ends, the unused tickets from before it began are *retired*, because its client could take one.
+/// - A ticket that arrives only after such a connection has ended, as after a network partition, is retired at once.
+///
+/// Retired tickets count as used, and the nodes exchange all uses.
 package struct ReplayTickets: Sendable {
     package typealias Key = ReplaySubscriber.Key
     /// The time of the last contact with each unresponsive or ended process.
@@ -12,21 +21,56 @@ package struct ReplayTickets: Sendable {
 
     /// Tickets outlast the replay time, so that a client that returns too late is counted.
     package static let lifetimeMilliseconds: Int64 = 2 * 3_600_000
+    /// `expire` keeps at most this many tickets, and as many uses.
+    private static let countMax: Int = 50_000
+    /// The number of entries in `successions`. Hashes that share an entry can only retire a late ticket needlessly.
+    private static let successionSlots: UInt64 = 16_381
+    /// Limits the duplicates after the failure of a peer whose link has been congested for a long time.
+    private static let lagMillisecondsMax: Int64 = 10_000
 
+    /// For each peer, the time before which it has delivered all of this node's messages to its clients.
+    package var confirmations: [ReplaySubscriber.Process: UInt64] = [:]
     private var subscribers: [Key: ReplaySubscriber] = [:]
-    /// The subscribers' keys, indexed by identity and by alias.
-    private var index: [UInt64: Set<Key>] = [:]
+    private var identities: [UInt64: [Key]] = [:]
+    private var aliases: [UInt64: SimilarSubscribers] = [:]
     private var uses: [Key: (use: Use, time: UInt64)] = [:]
+    private var unreportedUses: [Key: Use] = [:]
+    /// For each identity and alias, when the latest of the ended connections had subscribed.
+    private var successions: [UInt64: UInt64] = [:]
+    /// Uses before this time are forgotten, so earlier tickets are invalid.
+    private var horizon: UInt64 = 0
+    /// When each open connection was first reported.
+    private var reportTimes: [Key: UInt64] = [:]
+    private var openCounts: [ReplaySubscriber.Process: Int] = [:]
 
     package init() {}
+
+    package var hasOpenSubscribers: Bool { !self.openCounts.isEmpty }
+    package var allUses: [Key: Use] { self.uses.mapValues(\.use) }
 
     package func unused(of process: ReplaySubscriber.Process) -> [ReplaySubscriber] {
         self.subscribers.values.filter { $0.key.process == process && self.uses[$0.key] == nil }
     }
 
+    package func hasOpenSubscribers(at process: ReplaySubscriber.Process) -> Bool { self.openCounts[process] != nil }
+
     func hasCandidates(for client: ReplaySubscriber) -> Bool {
-        self.index[client.identity] != nil || client.aliases.contains { self.index[$0] != nil }
+        self.identities[client.identity] != nil || client.aliases.contains { self.aliases[$0] != nil }
     }
+
+    /// The times of the last contacts, moved back for the peers that were behind with their deliveries.
+    package func confirmed(_ contacts: Failures) -> Failures {
+        var result = contacts
+        for (process, time) in contacts {
+            guard let limit = self.confirmations[process]?.shifted(by: ReplayTicket.overlapMilliseconds) else {
+                continue
+            }
+            result[process] = max(min(time, limit), time.shifted(by: -Self.lagMillisecondsMax))
+        }
+        return result
+    }
+
+    // MARK: Subscribers
 
     /// - Parameter shift: converts the sender's times to this node's.
     package mutating func add(_ subscriber: ReplaySubscriber, shift: Int64 = 0) {
@@ -34,19 +78,65 @@ package struct ReplayTickets: Sendable {
         // Each node decides for itself whether a process that it knows has failed.
         if let known = self.subscribers[key], known.ticket != nil || subscriber.ticket?.failed != nil { return }
         self.remove(key)
-        self.subscribers[key] = subscriber
+        var subscriber = subscriber
         if let ticket = subscriber.ticket {
-            self.subscribers[key]?.ticket?.time = ticket.time.shifted(by: shift)
-            self.subscribers[key]?.ticket?.since = ticket.since.shifted(by: shift)
+            let time = ticket.time.shifted(by: shift)
+            subscriber.ticket?.time = time
+            subscriber.ticket?.since = ticket.since.shifted(by: shift)
+            guard time >= self.horizon else { return }
+            // Only a client's latest ticket is kept.
+            for other in self.identities[subscriber.identity] ?? [] {
+                guard let otherTime = self.subscribers[other]?.ticket?.time else { continue }
+                guard otherTime <= time else { return }
+                self.remove(other)
+            }
+        } else {
+            self.openCounts[key.process, default: 0] += 1
         }
-        for hash in [subscriber.identity] + subscriber.aliases { self.index[hash, default: []].insert(key) }
+        self.subscribers[key] = subscriber
+        self.identities[subscriber.identity, default: []].append(key)
+        let isUsed = self.uses[key] != nil
+        for alias in subscriber.aliases {
+            self.aliases[alias, default: SimilarSubscribers()].insert(subscriber, isUsed: isUsed)
+        }
     }
 
-    package mutating func remove(_ key: Key) {
+    /// Adds a subscriber that a peer has reported, perhaps long after its connection ended.
+    package mutating func addReported(_ subscriber: ReplaySubscriber, shift: Int64, now: UInt64) {
+        if self.subscribers[subscriber.key] == nil, let time = subscriber.ticket?.time.shifted(by: shift) {
+            if self.hasSuccessor(subscriber.identity, after: time) {
+                self.use([subscriber.key], .byOwner, now: now)
+            } else if subscriber.aliases.contains(where: { self.hasSuccessor($0, after: time) }) {
+                self.use([subscriber.key], .byAlias, now: now)
+            }
+        }
+        let reportTime = self.reportTimes[subscriber.key] ?? now
+        self.add(subscriber, shift: shift)
+        if self.subscribers[subscriber.key]?.isOpen == true { self.reportTimes[subscriber.key] = reportTime }
+    }
+
+    /// Removes a peer's connection that has ended without a ticket.
+    package mutating func onClosed(_ key: Key, now: UInt64) {
+        guard let subscriber = self.subscribers[key], let time = self.reportTimes[key] else { return self.remove(key) }
+        self.remove(key)
+        self.onEnded(subscriber, subscribedAt: time, now: now)
+    }
+
+    private func hasSuccessor(_ hash: UInt64, after time: UInt64) -> Bool {
+        self.successions[hash % Self.successionSlots] ?? 0 > time
+    }
+
+    private mutating func remove(_ key: Key) {
         guard let subscriber = self.subscribers.removeValue(forKey: key) else { return }
-        for hash in [subscriber.identity] + subscriber.aliases {
-            self.index[hash]?.remove(key)
-            if self.index[hash]?.isEmpty == true { self.index[hash] = nil }
+        self.reportTimes[key] = nil
+        if subscriber.isOpen, let count = self.openCounts[key.process] {
+            self.openCounts[key.process] = count > 1 ? count - 1 : nil
+        }
+        self.identities[subscriber.identity]?.removeAll { $0 == key }
+        if self.identities[subscriber.identity]?.isEmpty == true { self.identities[subscriber.identity] = nil }
+        for alias in subscriber.aliases {
+            self.aliases[alias]?.remove(subscriber)
+            if self.aliases[alias]?.count == 0 { self.aliases[alias] = nil }
         }
     }
 
@@ -56,37 +146,76 @@ package struct ReplayTickets: Sendable {
         }
     }
 
+    /// Records the end of a connection, with its ticket if it was interrupted.
+    mutating func onEnded(_ subscriber: ReplaySubscriber, subscribedAt: UInt64, now: UInt64) {
+        let own = self.identities[subscriber.identity] ?? []
+        let similar = subscriber.aliases.flatMap { alias in
+            self.aliases[alias]?.unused { _, key in key.map { self.hasEnded($0, by: subscribedAt) } ?? true } ?? []
+        }
+        self.use(own.filter { self.hasEnded($0, by: subscribedAt) }, .byOwner, now: now)
+        self.use(similar, .byAlias, now: now)
+        for hash in [subscriber.identity] + subscriber.aliases where !self.hasSuccessor(hash, after: subscribedAt) {
+            self.successions[hash % Self.successionSlots] = subscribedAt
+        }
+        if !subscriber.isOpen { self.add(subscriber) }
+    }
+
+    private func hasEnded(_ key: Key, by time: UInt64) -> Bool { self.subscribers[key]?.ticket?.time ?? .max <= time }
+
     package mutating func expire(now: UInt64) {
-        let limit = now.shifted(by: -Self.lifetimeMilliseconds)
+        self.horizon = max(self.horizon, now.shifted(by: -Self.lifetimeMilliseconds))
+        for times in [self.subscribers.values.compactMap(\.ticket?.time), self.uses.values.map(\.time)]
+        where times.count > Self.countMax {
+            self.horizon = max(self.horizon, times.sorted(by: >)[Self.countMax].shifted(by: 1))
+        }
+        let limit = self.horizon
         for (key, subscriber) in self.subscribers where subscriber.ticket?.time ?? .max < limit { self.remove(key) }
         self.uses = self.uses.filter { $0.value.time >= limit }
+        self.successions = self.successions.filter { $0.value >= limit }
+        self.confirmations = self.confirmations.filter { $0.value >= limit }
     }
+
+    // MARK: Uses
 
     package mutating func note(_ uses: [Key: Use], now: UInt64) {
-        for (key, use) in uses where self.uses[key]?.use != .byOwner { self.uses[key] = (use, now) }
+        for (key, use) in uses { _ = self.note(use, of: key, now: now) }
     }
 
-    /// The interrupted connections that the client may continue, oldest first.
+    /// The uses on this node since the last call, which the other nodes must pass to `note`.
+    package mutating func takeUnreportedUses() -> [Key: Use] { exchange(&self.unreportedUses, with: [:]) }
+
+    /// - Returns: whether the use is new.
+    private mutating func note(_ use: Use, of key: Key, now: UInt64) -> Bool {
+        if let known = self.uses[key]?.use, known == use || known == .byOwner { return false }
+        self.uses[key] = (use, now)
+        for alias in self.subscribers[key]?.aliases ?? [] { self.aliases[alias]?.onUsed(key) }
+        return true
+    }
+
+    private mutating func use(_ keys: [Key], _ use: Use, now: UInt64) {
+        for key in keys where self.note(use, of: key, now: now) { self.unreportedUses[key] = use }
+    }
+
+    // MARK: Matching
+
+    /// The interrupted connections that the clients would continue, at most one for each.
     ///
     /// - Parameter earliest: a connection that ended before this time counts only if it had the same client ID.
-    package func candidates(for client: ReplaySubscriber, failures: Failures, earliest: UInt64) -> [ReplaySubscriber] {
-        func interrupted(_ keys: Set<Key>) -> [ReplaySubscriber] {
-            keys.compactMap { key -> ReplaySubscriber? in
-                guard var subscriber = self.subscribers[key] else { return nil }
-                if subscriber.ticket == nil, let time = failures[key.process] {
-                    subscriber.ticket = ReplayTicket(
-                        time: time,
-                        since: ReplayTicket.start(afterContactAt: time),
-                        failed: key.process
-                    )
-                }
-                return subscriber.ticket == nil ? nil : subscriber
-            }.sorted { ($0.ticket?.time ?? 0, $0.key.connection) < ($1.ticket?.time ?? 0, $1.key.connection) }
+    package func candidates(for clients: [ReplaySubscriber], failures: Failures, earliest: UInt64) -> [ReplaySubscriber]
+    {
+        var taken: Set<Key> = []
+        return clients.compactMap { client in
+            guard self.identities[client.identity] == nil else {
+                return self.ownTickets(of: client, failures: failures).last
+            }
+            guard let match = self.matchByAlias(client, failures: failures, earliest: earliest, excluding: taken),
+                var subscriber = self.interrupted(match.key, failures: failures)
+            else { return nil }
+            taken.insert(match.key)
+            // The asking node may not know the latest interruption, so it must not get the position of an earlier one.
+            if subscriber.ticket?.time ?? 0 < match.ticket.since { subscriber.ticket = match.ticket }
+            return subscriber
         }
-        // A client that keeps its ID does not take the tickets of others.
-        if let own = self.index[client.identity] { return interrupted(own.filter { self.uses[$0]?.use != .byOwner }) }
-        let similar = Set(client.aliases.flatMap { self.index[$0] ?? [] }).filter { self.uses[$0] == nil }
-        return interrupted(similar).filter { $0.ticket?.time ?? 0 >= earliest }
     }
 
     /// - Returns: the client's ticket, and the uses that the other nodes must pass to `note`.
@@ -96,15 +225,56 @@ package struct ReplayTickets: Sendable {
         earliest: UInt64,
         now: UInt64
     ) -> (ticket: ReplayTicket, uses: [Key: Use])? {
-        let candidates = self.candidates(for: client, failures: failures, earliest: earliest)
-        guard let first = candidates.first, let last = candidates.last else { return nil }
-        let isOwner = last.identity == client.identity
-        // Clients matched by alias cannot be told apart. Each gets the oldest ticket but marks the newest as used, so
-        // that the oldest remains available to the others.
-        guard let ticket = isOwner ? last.ticket : first.ticket else { return nil }
-        let uses =
-            isOwner ? Dictionary(uniqueKeysWithValues: candidates.map { ($0.key, Use.byOwner) }) : [last.key: .byAlias]
-        self.note(uses, now: now)
-        return (ticket, uses)
+        // A client that keeps its ID does not take the tickets of others.
+        guard self.identities[client.identity] == nil else {
+            let own = self.ownTickets(of: client, failures: failures)
+            self.use(own.map(\.key), .byOwner, now: now)
+            return own.last?.ticket.map { ($0, Dictionary(uniqueKeysWithValues: own.map { ($0.key, Use.byOwner) })) }
+        }
+        guard let match = self.matchByAlias(client, failures: failures, earliest: earliest) else { return nil }
+        let latest = match.key.process
+        for alias in client.aliases {
+            // Retire the earlier interruptions, because a node that restarts may never learn of the latest.
+            self.use(self.aliases[alias]?.unused { process, _ in process != latest } ?? [], .byAlias, now: now)
+        }
+        self.use([match.key], .byAlias, now: now)
+        return (match.ticket, [match.key: .byAlias])
+    }
+
+    /// The client's tickets that it has not used, oldest first.
+    private func ownTickets(of client: ReplaySubscriber, failures: Failures) -> [ReplaySubscriber] {
+        let keys = (self.identities[client.identity] ?? []).filter { self.uses[$0]?.use != .byOwner }
+        return keys.compactMap { self.interrupted($0, failures: failures) }.sorted {
+            ($0.ticket?.time ?? 0, $0.key.connection) < ($1.ticket?.time ?? 0, $1.key.connection)
+        }
+    }
+
+    private func matchByAlias(
+        _ client: ReplaySubscriber,
+        failures: Failures,
+        earliest: UInt64,
+        excluding taken: Set<Key> = []
+    ) -> (ticket: ReplayTicket, key: Key)? {
+        let groups = client.aliases.compactMap { self.aliases[$0] }
+        var latest: (ticket: ReplayTicket, process: ReplaySubscriber.Process)?
+        for (ticket, process) in groups.compactMap({ $0.latest(failures: failures) }) {
+            latest = SimilarSubscribers.merge(latest, with: ticket, of: process)
+        }
+        guard let (ticket, process) = latest, ticket.time >= max(earliest, self.horizon) else { return nil }
+        for group in groups {
+            if let key = group.unused(of: process, hasFailed: failures[process] != nil, excluding: taken) {
+                return (ticket, key)
+            }
+        }
+        return nil
+    }
+
+    /// The subscriber with its ticket; nil if its connection is still open.
+    private func interrupted(_ key: Key, failures: Failures) -> ReplaySubscriber? {
+        guard var subscriber = self.subscribers[key] else { return nil }
+        if subscriber.ticket == nil, let time = failures[key.process], time >= self.horizon {
+            subscriber.ticket = ReplayTicket(failureOf: key.process, at: time)
+        }
+        return subscriber.ticket == nil ? nil : subscriber
     }
 }

@@ -45,13 +45,13 @@ extension Connection {
         case .failed:
             context.close(promise: nil)
         case .sent(let count) where count < buffer.readableBytes:
-            self.outbound.isAwaitingPiece = true
             self.traceSent(buffer, count)
             let piece = self.outbound.keepRest(of: &buffer, afterPiece: count..<count + Self.pieceBytes)
+            self.outbound.pieceCount = piece.readableBytes
             self.traceSent(piece, piece.readableBytes)
             if count > 0 { self.onTaken(count) }
             context.writeAndFlush(self.wrapOutboundOut(piece)).assumeIsolated().whenComplete { _ in
-                self.outbound.isAwaitingPiece = false
+                self.outbound.pieceCount = 0
                 self.onTaken(piece.readableBytes)
                 self.onWritable()
             }

@@ -26,6 +26,7 @@ extension Connection {
             self.noteDropped(.expired)
             return
         }
+        if self.replay != nil { self.noteSendingForReplay(message.id, retain: retain) }
         let header = PublishHeader(
             version: self.version,
             qos: .atMostOnce,
@@ -113,6 +114,7 @@ extension Connection {
             storedAs: number,
             keepsRecord: isNeededLater
         )
+        if session.followsReplay { self.noteSendingForReplay(message.id, retain: header.retain) }
         self.countSent(message.payload.count)
         self.append { header.encode(message, into: &$0) }
         self.pacer.onPaced(bytes: self.outbound.count &- self.outbound.recentStart)
@@ -275,6 +277,7 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: entry.subscriptionIdentifier
         )
+        if self.replay != nil { self.noteSendingForReplay(message.id, retain: header.retain) }
         guard self.paced({ self.sendIfAccepted(message, header) }) else {
             if let session {
                 session.deliveriesInFlight.remove(MessageID(of: message, entry, shares: session.state.shares))

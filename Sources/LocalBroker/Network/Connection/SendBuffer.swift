@@ -9,11 +9,12 @@ struct SendBuffer {
     private(set) var head: Int = 0
     /// Where a packet begins, usually the last one. A search for the last packet starts here.
     private(set) var recentStart: Int = 0
-    /// The socket did not take all of the last write. NIO holds the next piece, and nothing may overtake it.
-    var isAwaitingPiece: Bool = false
+    /// The size of the piece that NIO holds because the socket did not take all of the last write; otherwise 0. Nothing
+    /// may overtake the piece.
+    var pieceCount: Int = 0
     var isChannelWritable: Bool = true
 
-    var isWritable: Bool { !self.isAwaitingPiece && self.isChannelWritable }
+    var isWritable: Bool { self.pieceCount == 0 && self.isChannelWritable }
     var count: Int { self.bytes.readableBytes }
 
     @inline(__always)

@@ -20,7 +20,7 @@ struct ReplayTicketsTests {
     @Test("a subscriber gets a failover replay only after its node has failed, and only once")
     mutating func once() {
         self.tickets.add(self.subscriber(1))
-        #expect(self.tickets.candidates(for: self.subscriber(1), failures: [:], earliest: 0).isEmpty)
+        #expect(self.tickets.candidates(for: [self.subscriber(1)], failures: [:], earliest: 0).isEmpty)
         let starts = [self.take(2), self.take(1), self.take(1)]
         #expect(starts == [nil, 4_900, nil])
     }
@@ -32,6 +32,29 @@ struct ReplayTicketsTests {
         #expect(late == nil)
         let starts = [3, 4, 5, 1].map { self.take($0, aliases: [70]) }
         #expect(starts == [4_900, 4_900, nil, 4_900])
+    }
+
+    @Test("the failover replay for a failed node's clients begins at its last confirmation, if it was behind")
+    mutating func confirmations() {
+        let starts = [nil, 49_950, 47_000, 1_000].map { (time: UInt64?) in
+            self.tickets.confirmations[self.failed] = time
+            return self.tickets.confirmed([self.failed: 50_000]).values.map(ReplayTicket.start)
+        }
+        #expect(starts == [[49_900], [49_900], [47_000], [39_900]])
+    }
+
+    @Test("similar clients without IDs all start their failover replay at the furthest of their positions")
+    mutating func furthest() {
+        for (identity, sequence): (UInt64, UInt64) in [(1, 30), (2, 10)] {
+            var stopped = self.subscriber(identity, aliases: [70])
+            stopped.ticket = ReplayTicket(time: 5_000 + identity, since: 3_000, delivered: [9: sequence])
+            self.tickets.add(stopped)
+        }
+        let positions = [3, 4, 2].map { (identity: UInt64) in
+            let client = self.subscriber(identity, aliases: [70])
+            return self.tickets.take(for: client, failures: [:], earliest: 0, now: 9_000)?.ticket.delivered[9]
+        }
+        #expect(positions == [30, 30, 10])
     }
 
     @Test(

@@ -1,0 +1,151 @@
+"""A failover replay begins with the first message that the client has missed, and with no earlier one."""
+
+import contextlib
+import random
+import socket
+import subprocess
+
+import pytest
+
+from support import dunlin, wire
+from support.absent_members import kill
+from support.aging import disconnect, put, receive
+from support.dunlin import until
+from support.durable import Flow
+from support.members import command
+from support.node_status import wait_for_links, wait_for_routes
+
+FLAGS = ["--drain-time", "0", "--failover-replay", "plant/#"]
+
+
+def start(cluster, count):
+    nodes = [cluster.node(join=cluster.nodes[:1], flags=FLAGS) for _ in range(count)]
+    wait_for_links(*nodes)
+    return nodes
+
+
+def subscriber(node, client_id, qos=0):
+    flow = Flow(node, client_id, clean=True)
+    flow.early = []
+    flow.subscribe("plant/#", qos, flow.early.append)
+    return flow
+
+
+def payloads(flow, node):
+    early, flow.early = flow.early, []
+    return [message.payload.decode() for message in early] + [payload for _, payload in receive(flow, node)]
+
+
+def remaining_payloads(flow):
+    """Reads until the connection ends, without acknowledging anything."""
+    found = []
+    with contextlib.suppress(OSError):
+        while True:
+            found.append(flow.message(*flow.packet()).payload.decode())
+    return found
+
+
+def wait_for_subscribers(node, *peers):
+    # These requests take longer than the node needs to report its subscribers.
+    wait_for_routes(node, *peers)
+    assert command("check", "--node", node.name, folder=node.control).returncode in (0, 1)
+
+
+def flood(node, texts):
+    with Flow(node, "", clean=True) as flow:
+        flow.send(b"".join(wire.publish("plant/flow", text.encode(), version=4) for text in texts))
+        flow.publish("end", b"")
+
+
+@pytest.mark.parametrize("returns_after", ["a second failover", "its own disconnect"])
+def test_a_client_without_an_id_does_not_get_the_replay_of_a_similar_client_that_never_returned(cluster, returns_after):
+    a, b, c = start(cluster, 3)
+    with subscriber(a, ""), subscriber(a, ""):
+        assert a.terminate() == 0
+    put(c, "plant/door", "missed")
+    with subscriber(b, "") as door:
+        assert payloads(door, b) == ["missed"]
+        put(c, "plant/door", "open")
+        until(lambda: payloads(door, b) == ["open"], "the command arrives")
+        if returns_after == "a second failover":
+            assert b.terminate() == 0
+        else:
+            disconnect(door)
+            wait_for_subscribers(b, c)
+    put(c, "plant/door", "close")
+    with subscriber(c, "") as door:
+        assert payloads(door, c) == (["close"] if returns_after == "a second failover" else [])
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_a_slow_subscriber_gets_the_messages_that_were_still_in_its_stopped_nodes_buffers(cluster, qos):
+    a, b = start(cluster, 2)
+    sent = [f"{number:4000}" for number in range(100)]
+    with subscriber(a, "panel", qos) as slow, subscriber(a, "witness") as witness:
+        wait_for_routes(a, b)
+        put(b, "plant/flow", *sent)
+        assert [witness.message(*witness.packet()).payload.decode() for _ in sent] == sent
+        assert a.terminate() == 0
+        # The client gets only what has reached its host, as if the address had moved.
+        slow._socket.shutdown(socket.SHUT_RDWR)
+        first = remaining_payloads(slow)
+    second = payloads(subscriber(b, "panel", qos), b)
+    assert len(first) < len(sent) and first == sent[: len(first)]
+    assert second == sent[-len(second) :] and 0 <= len(first) + len(second) - len(sent) < len(first)
+
+
+@pytest.mark.parametrize("network", [2], indirect=True)
+def test_the_replay_includes_the_messages_that_a_failed_node_was_behind_with(cluster, network):
+    a, b = (
+        cluster.node(join=cluster.nodes[:1], flags=FLAGS, address=host.address, prefix=host.prefix)
+        for host in network.hosts
+    )
+    wait_for_links(a, b)
+    generator = random.Random(1)
+    sent = [generator.randbytes(1000).hex() for _ in range(200)]
+    with subscriber(a, "panel") as panel:
+        wait_for_subscribers(a, b)
+        shaping = "tc qdisc add dev eth0 root tbf rate 400kbit burst 4k latency 100ms"
+        subprocess.run([*b.prefix, *shaping.split()], check=True)
+        # Small batches let the node deliver and acknowledge while most messages are still in transit.
+        for index in range(0, len(sent), 10):
+            flood(b, sent[index : index + 10])
+        first = [panel.message(*panel.packet()).payload.decode() for _ in range(80)]
+        kill(a, b)
+        first += remaining_payloads(panel)
+    second = payloads(subscriber(b, "panel"), b)
+    assert len(first) < len(sent) and first == sent[: len(first)]
+    assert second == sent[-len(second) :] and len(first) + len(second) >= len(sent)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_crash", [False, True], ids=["stop", "crash"])
+@pytest.mark.parametrize("is_old_first", [True, False], ids=["from the last release", "to the last release"])
+def test_the_last_release_and_this_one_replay_for_each_other(cluster, monkeypatch, is_old_first, is_crash):
+    def add(is_old):
+        with monkeypatch.context() as patch:
+            if is_old:
+                patch.setattr(dunlin, "BINARY", dunlin.OLD_BINARY)
+            return cluster.node(join=cluster.nodes[:1], flags=FLAGS)
+
+    # The client's new node has to fetch messages from a node of the other release, too.
+    leaving, successor, source = add(is_old_first), add(not is_old_first), add(is_old_first)
+    wait_for_links(leaving, successor, source)
+    with subscriber(leaving, "panel") as panel, subscriber(leaving, ""):
+        wait_for_subscribers(leaving, successor, source)
+        for node in (successor, source):
+            put(node, "plant/flow", "received")
+            assert panel.message(*panel.packet()).payload == b"received"
+        if is_crash:
+            kill(leaving, successor, source)
+        else:
+            assert leaving.terminate() == 0
+    put(successor, "plant/flow", "local")
+    put(source, "plant/flow", "fetched")
+    for client_id in ("panel", ""):
+        with subscriber(successor, client_id) as flow:
+            found = payloads(flow, successor)
+            # After a crash, the replay overlaps with the last messages.
+            assert sorted(text for text in found if text != "received" or not is_crash) == ["fetched", "local"]
+    with subscriber(source, "panel") as flow:
+        assert payloads(flow, source) == []

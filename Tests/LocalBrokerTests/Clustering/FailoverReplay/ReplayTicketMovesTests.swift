@@ -1,0 +1,171 @@
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+/// Three nodes with their tickets, and clients that share a user, a host and a filter. A message is published at every
+/// step, and is identified by its time. Each node has all messages since it started, which is the worst case for
+/// duplicates.
+private struct MovingSite {
+    typealias Process = ReplaySubscriber.Process
+
+    struct Node {
+        var process: Process
+        var tickets: ReplayTickets = ReplayTickets()
+        var failures: ReplayTickets.Failures = [:]
+    }
+
+    struct Client {
+        /// Nil for a client that gets a new ID with each connection.
+        var identity: UInt64?
+        var connection: (subscriber: ReplaySubscriber, node: Int, subscribedAt: UInt64)?
+        var lastReceived: UInt64 = 0
+    }
+
+    private static let stream: UInt64 = 1
+
+    private var random: SplitMix64
+    private var nodes: [Node] = ["a", "b", "c"].map { Node(process: Process(name: $0, epoch: 1)) }
+    private var clients: [Client] = [nil, nil, nil, nil, 1, 2].map { Client(identity: $0) }
+    private var holder: Int = 0
+    /// The node that has lost its network. It gets no clients until it is back.
+    private var isolated: Int?
+    private var now: UInt64 = 100_000
+    private(set) var replayCount: Int = 0
+    private(set) var duplicates: [String] = []
+
+    init(seed: UInt64) {
+        self.random = SplitMix64(seed: seed)
+    }
+
+    mutating func step() {
+        self.now += UInt64.random(in: 200...3_000, using: &self.random)
+        for index in self.clients.indices where self.clients[index].connection != nil {
+            self.clients[index].lastReceived = self.now
+        }
+        self.now += 200
+        let client = Int.random(in: self.clients.indices, using: &self.random)
+        switch Int.random(in: 0..<20, using: &self.random) {
+        case 0, 1: self.switchOver()
+        case 2: if self.isolated == nil { self.restart(Int.random(in: self.nodes.indices, using: &self.random)) }
+        case 3: if let node = self.isolated.take() { self.link(node) } else { self.isolateHolder() }
+        case 4, 5, 6: self.end(client, ticket: nil)
+        default: if self.clients[client].connection == nil { self.connect(client) }
+        }
+    }
+
+    private func peers(of node: Int) -> [Int] {
+        self.nodes.indices.filter { $0 != node && $0 != self.isolated && node != self.isolated }
+    }
+
+    private mutating func moveAddress() {
+        let others = self.nodes.indices.filter { $0 != self.holder && $0 != self.isolated }
+        self.holder = others.randomElement(using: &self.random) ?? self.holder
+    }
+
+    private mutating func switchOver() {
+        let ticket = ReplayTicket(time: self.now, since: self.now - 2_000, delivered: [Self.stream: self.now - 200])
+        for client in self.clients.indices { self.end(client, ticket: ticket) }
+        self.moveAddress()
+    }
+
+    /// The holder notices late that it has lost the address, and its own tickets overlap by two seconds.
+    private mutating func isolateHolder() {
+        self.fail(self.holder)
+        self.isolated = self.holder
+        self.now += 2_000
+        let ticket = ReplayTicket(time: self.now, since: self.now - 2_000)
+        for client in self.clients.indices { self.end(client, ticket: ticket) }
+        self.moveAddress()
+    }
+
+    private mutating func fail(_ node: Int) {
+        let process = self.nodes[node].process
+        for peer in self.peers(of: node) { self.nodes[peer].failures[process] = self.now }
+    }
+
+    private mutating func restart(_ node: Int) {
+        self.fail(node)
+        if node == self.holder {
+            for client in self.clients.indices { self.clients[client].connection = nil }
+            if Bool.random(using: &self.random) { self.moveAddress() }
+        }
+        self.nodes[node] = Node(process: Process(name: self.nodes[node].process.name, epoch: self.now))
+        self.link(node)
+    }
+
+    /// Sends the whole lists in both directions, as `ReplayService` does on a new link.
+    private mutating func link(_ node: Int) {
+        for (from, to) in self.peers(of: node).flatMap({ [(node, $0), ($0, node)] }) {
+            let (sender, now) = (self.nodes[from], self.now)
+            let open = self.clients.compactMap(\.connection).filter { $0.node == from }.map(\.subscriber)
+            self.nodes[to].failures[sender.process] = nil
+            self.nodes[to].tickets.note(sender.tickets.allUses, now: now)
+            self.nodes[to].tickets.removeOpen { $0 == sender.process }
+            for subscriber in open + sender.tickets.unused(of: sender.process) {
+                self.nodes[to].tickets.addReported(subscriber, shift: 0, now: now)
+            }
+        }
+    }
+
+    private mutating func report(from node: Int, _ change: (inout ReplayTickets) -> Void) {
+        let (uses, now) = (self.nodes[node].tickets.takeUnreportedUses(), self.now)
+        for peer in self.peers(of: node) {
+            self.nodes[peer].tickets.note(uses, now: now)
+            change(&self.nodes[peer].tickets)
+        }
+    }
+
+    private mutating func end(_ client: Int, ticket: ReplayTicket?) {
+        guard let connection = self.clients[client].connection.take() else { return }
+        var subscriber = connection.subscriber
+        subscriber.ticket = ticket
+        let now = self.now
+        self.nodes[connection.node].tickets.onEnded(subscriber, subscribedAt: connection.subscribedAt, now: now)
+        self.report(from: connection.node) {
+            if ticket == nil {
+                $0.onClosed(subscriber.key, now: now)
+            } else {
+                $0.addReported(subscriber, shift: 0, now: now)
+            }
+        }
+    }
+
+    private mutating func connect(_ client: Int) {
+        let (node, now, earliest) = (self.holder, self.now, self.now - 60_000)
+        let key = ReplaySubscriber.Key(process: self.nodes[node].process, connection: now)
+        let subscriber = ReplaySubscriber(key: key, identity: self.clients[client].identity ?? now, aliases: [70])
+        for peer in self.peers(of: node).map({ self.nodes[$0] }) {
+            for found in peer.tickets.candidates(for: [subscriber], failures: peer.failures, earliest: earliest) {
+                self.nodes[node].tickets.addReported(found, shift: 0, now: now)
+            }
+        }
+        let failures = self.nodes[node].failures
+        let taken = self.nodes[node].tickets.take(for: subscriber, failures: failures, earliest: earliest, now: now)
+        if let ticket = taken?.ticket, ticket.time >= earliest {
+            self.replayCount += 1
+            let oldest = self.nodes.map(\.process.epoch).min() ?? 0
+            let start = max(oldest, ticket.since, (ticket.delivered[Self.stream] ?? 0) + 1)
+            let last = self.clients[client].lastReceived
+            if start <= last { self.duplicates.append("at \(now), client \(client) gets \(start)...\(last) again") }
+        }
+        self.clients[client].connection = (subscriber, node, now)
+        self.clients[client].lastReceived = now
+        self.report(from: node) { $0.addReported(subscriber, shift: 0, now: now) }
+    }
+}
+
+@Suite("Tickets for a failover replay while the virtual address moves")
+struct ReplayTicketMovesTests {
+    /// No message is published within the documented overlap before an interruption, so any duplicate is a fault.
+    @Test(
+        "no similar client gets a message twice through switchovers, partitions and restarts",
+        arguments: UInt64(1)...20
+    )
+    func moves(seed: UInt64) {
+        var site = MovingSite(seed: seed)
+        for _ in 0..<500 { site.step() }
+        #expect(site.duplicates == [])
+        #expect(site.replayCount > 50)
+    }
+}
