@@ -3,14 +3,19 @@ import DunlinControl
 import LocalBroker
 import NIOCore
 
-/// Finds where each returning client's replay begins (its `ReplayTicket`), and gathers the messages to replay from all
-/// nodes. One task owns the dispatcher.
+/// Keeps the node's `ReplaySnapshot` up to date with the messages of all nodes, and gives each returning client a cursor
+/// that begins at its `ReplayTicket`. One task owns the dispatcher.
 struct ReplayDispatcher: Sendable {
     private typealias Process = ReplaySubscriber.Process
     private typealias Uses = [ReplayTickets.Key: ReplayTickets.Use]
 
     /// How long SUBACK waits for a peer's messages.
     private static let fetchTimeout: TimeAmount = .seconds(5)
+    /// A snapshot begins this much earlier than its first ticket, so that it also serves the other tickets of the same
+    /// interruption.
+    private static let leadMilliseconds: Int64 = 3_000
+    /// This node's number in the snapshot.
+    private static let ownSource: UInt16 = 0
 
     private let replay: FailoverReplay
     private let cluster: ClusterService
@@ -18,7 +23,10 @@ struct ReplayDispatcher: Sendable {
     private let finder: ReplayTicketFinder
     /// The granted tickets, kept for each connection's further subscriptions.
     private var granted: [ReplayTickets.Key: (ticket: ReplayTicket, time: UInt64)] = [:]
+    private var snapshot: ReplaySnapshot?
     private var mirrors: [Process: ReplayMirror] = [:]
+    /// The position in this node's buffer up to which the snapshot has its messages.
+    private var ownPosition: Int = 0
     private var nextSweep: UInt64 = 0
 
     init(_ replay: FailoverReplay, cluster: ClusterService, node: StatusCollector) {
@@ -32,30 +40,27 @@ struct ReplayDispatcher: Sendable {
         let uses = await self.takeTickets(for: requests.map(\.subscriber).filter { self.granted[$0.key] == nil })
         let grants = requests.map { self.granted[$0.subscriber.key] }
         let tickets = grants.compactMap(\.self).filter(self.isInTime).map(\.ticket)
-        let isComplete = await self.updateMirrors(for: tickets, uses: uses)
-        let own = tickets.isEmpty ? ReplayBuffer() : await self.replay.messages(of: self.node.broker)
+        let isComplete = await self.updateSnapshot(for: tickets, uses: uses)
         for (request, grant) in zip(requests, grants) {
-            let result = grant.map { grant in
-                guard self.isInTime(grant) else {
-                    return FailoverReplay.Grant(grant.ticket, sources: [], isComplete: false)
-                }
-                let sources =
-                    self.mirrors.values.compactMap { $0.source(for: grant.ticket) } + [
-                        .init(own, shift: 0, since: grant.ticket.since)
-                    ]
-                return FailoverReplay.Grant(grant.ticket, sources: sources, isComplete: isComplete)
+            let result = grant.map { grant -> FailoverReplay.Grant in
+                guard self.isInTime(grant), let snapshot = self.snapshot else { return .expired }
+                var starts = [Self.ownSource: grant.ticket.since]
+                for mirror in self.mirrors.values { starts[mirror.source] = mirror.start(for: grant.ticket) }
+                var result = snapshot.grant(for: request.query, ticket: grant.ticket, starts: starts)
+                result.isComplete = result.isComplete && isComplete
+                return result
             }
             request.reply(result)
         }
     }
 
-    /// Frees expired grants and tickets, and the mirrors once no grant remains.
+    /// Frees expired grants and tickets, and the snapshot once no grant remains.
     mutating func sweep() async {
         let now = self.now
         guard now >= self.nextSweep else { return }
         self.nextSweep = now.shifted(by: FailoverReplay.subscribeMilliseconds)
         self.granted = self.granted.filter { now.lead(over: $0.value.time) < 2 * FailoverReplay.subscribeMilliseconds }
-        if self.granted.isEmpty { self.mirrors = [:] }
+        if self.granted.isEmpty { self.replaceSnapshot(with: nil) }
         await self.finder.removeExpiredTickets()
     }
 
@@ -69,15 +74,35 @@ struct ReplayDispatcher: Sendable {
         return taken.uses
     }
 
+    private mutating func replaceSnapshot(with snapshot: ReplaySnapshot?) {
+        (self.snapshot, self.mirrors, self.ownPosition) = (snapshot, [:], 0)
+    }
+
     /// - Returns: whether all running nodes have sent their messages.
-    private mutating func updateMirrors(for tickets: [ReplayTicket], uses: Uses) async -> Bool {
-        guard let since = tickets.map(\.since).min() else { return true }
+    private mutating func updateSnapshot(for tickets: [ReplayTicket], uses: Uses) async -> Bool {
+        guard let earliest = tickets.map(\.since).min() else { return true }
+        if earliest < self.snapshot?.since ?? .max {
+            let since = earliest.shifted(by: -Self.leadMilliseconds)
+            self.replaceSnapshot(with: ReplaySnapshot(since: since, budget: self.replay.budget))
+        }
         let peers = await self.cluster.contacts().peers.subtracting(tickets.compactMap(\.failed))
+        for peer in peers where self.mirrors[peer] == nil {
+            let source = UInt16(clamping: self.mirrors.count + 1)
+            self.mirrors[peer] = ReplayMirror(since: self.snapshot?.since ?? earliest, source: source)
+        }
+        let isComplete = await self.updateMirrors(of: peers, uses: uses)
+        let own = await self.replay.messages(of: self.node.broker).suffix(from: self.ownPosition)
+        self.ownPosition = own.end
+        let additions = peers.compactMap { self.mirrors[$0]?.takeMessages() }
+        self.snapshot?.append(additions + [ReplaySnapshot.Addition(own, source: Self.ownSource, shift: 0)])
+        return isComplete
+    }
+
+    private mutating func updateMirrors(of peers: Set<Process>, uses: Uses) async -> Bool {
         let results = await withTaskGroup(of: (Process, ReplayMirror, Bool).self) { [self] group in
-            for peer in peers {
+            for (peer, mirror) in self.mirrors where peers.contains(peer) {
                 group.addTask {
-                    var mirror =
-                        self.mirrors[peer].flatMap { $0.since <= since ? $0 : nil } ?? ReplayMirror(since: since)
+                    var mirror = mirror
                     let isComplete = await self.update(&mirror, from: peer, uses: uses)
                     return (peer, mirror, isComplete)
                 }

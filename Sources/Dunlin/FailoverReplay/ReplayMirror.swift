@@ -6,13 +6,15 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// A copy of a peer's recent messages, which all returning clients share. A value without I/O or clock.
+/// Follows a peer's `ReplayBuffer`, and keeps the messages until the snapshot takes them. A value without I/O or clock.
 struct ReplayMirror: Sendable {
     /// A request asks for this much extra history, to allow for its time in transit.
     private static let slackMilliseconds: Int64 = 3_000
 
     /// The time, on this node's clock, from which the mirror has the peer's messages.
-    let since: UInt64
+    private let since: UInt64
+    /// The peer's number in the snapshot.
+    let source: UInt16
     private(set) var position: Int = 0
     private var buffer: ReplayBuffer = ReplayBuffer()
     private var partialEntry: [UInt8] = []
@@ -20,8 +22,8 @@ struct ReplayMirror: Sendable {
     private var shift: Int64 = .max
     private var contacts: ReplayTickets.Failures = [:]
 
-    init(since: UInt64) {
-        self.since = since
+    init(since: UInt64, source: UInt16) {
+        (self.since, self.source) = (since, source)
     }
 
     func request(now: UInt64, uses: [ReplayTickets.Key: ReplayTickets.Use]) -> ReplayFetch {
@@ -42,12 +44,18 @@ struct ReplayMirror: Sendable {
         self.buffer.trim(bytesMax: bytesMax)
     }
 
-    /// Nil if the peer has never responded.
-    func source(for ticket: ReplayTicket) -> FailoverReplay.Source? {
+    /// Removes the messages that have arrived since the last call; nil if the peer has never responded.
+    mutating func takeMessages() -> ReplaySnapshot.Addition? {
         guard self.shift != .max else { return nil }
+        let messages = exchange(&self.buffer, with: ReplayBuffer())
+        return ReplaySnapshot.Addition(messages, source: self.source, shift: self.shift)
+    }
+
+    /// The time of the first of the peer's messages that the client may have missed, on this node's clock.
+    func start(for ticket: ReplayTicket) -> UInt64 {
         let contact = ticket.failed.flatMap { self.contacts[$0] }.map {
             ReplayTicket.start(afterContactAt: $0.shifted(by: self.shift))
         }
-        return FailoverReplay.Source(self.buffer, shift: self.shift, since: max(ticket.since, contact ?? 0))
+        return max(ticket.since, contact ?? 0)
     }
 }

@@ -141,6 +141,80 @@ def test_replayed_messages_from_three_nodes_join_live_ones_without_gaps_or_dupli
             assert second[0] == len(first) if end is stop else second[0] <= len(first)
 
 
+def read_identifiers(flow, found, is_done):
+    """Adds each message's number to `found`, under each of its subscription identifiers."""
+    while not is_done():
+        kind, body = flow.packet()
+        if kind & 0xF0 != wire.PUBLISH:
+            continue
+        message = flow.message(kind, body)
+        flow.acknowledge(message)
+        properties = body[2 + len(message.topic) + 2 * bool(message.qos) + 1 : -len(message.payload)]
+        assert set(properties[::2]) == {0x0B}
+        for identifier in properties[1::2]:
+            found[identifier].append(int(message.payload))
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_each_subscription_identifier_gets_each_message_once_and_in_order(start, qos):
+    a, b = start(2)
+    with subscriber(a, "home", "plant/#", version=5):
+        stop(a)
+    found = {1: [], 2: [], 3: []}
+    with counting(b, qos) as accepted:
+        until(lambda: len(accepted) > 20, "messages are missed")
+        home = subscriber(b, "home", version=5)
+        for identifier, topic_filter in enumerate(["plant/#", f"plant/{b.name}", "plant/+"], 1):
+            home.send(wire.subscribe(topic_filter, options=qos, props=bytes([0x0B, identifier])))
+            if identifier == 1:
+                read_identifiers(home, found, lambda: found[1])
+        goal = len(accepted) + 50
+        read_identifiers(home, found, lambda: all(goal in own for own in found.values()))
+    with home:
+        read_identifiers(home, found, lambda: all(accepted[-1] in own for own in found.values()))
+    assert found == dict.fromkeys(found, accepted)
+
+
+def stalled_replay(start, *flags, expiry=0):
+    """Returns a node, a client that acknowledges no message of its long replay, and the replayed payloads."""
+    a, b = start(2, *flags)
+    with subscriber(a, "panel", "plant/#"):
+        stop(a)
+    missed = [f"old {number}" for number in range(200)]
+    put(b, "plant/flow", *missed)
+    panel = Flow(b, "panel", version=5, clean=True, expiry=expiry, receive_maximum=1)
+    panel.early = []
+    panel.subscribe("plant/#", 1)
+    return b, panel, missed
+
+
+def test_a_live_message_that_is_acknowledged_during_a_replay_survives_the_connection_of_a_persistent_session(start):
+    node, panel, missed = stalled_replay(start, expiry=3600)
+    with panel:
+        put(node, "plant/flow", "live")
+    with subscriber(node, "panel", version=5, clean=False) as resumed:
+        assert payloads(resumed, node) == [*missed, "live"]
+
+
+def test_a_replay_ends_early_when_too_many_live_messages_wait_for_it_and_none_of_them_is_lost(start):
+    node, panel, missed = stalled_replay(start, "--max-queued-messages", "200")
+    live = [f"live {number}" for number in range(60)]
+    put(node, "plant/flow", *live)
+    with panel:
+        found = payloads(panel, node)
+    assert 0 < len(found) - len(live) < len(missed) and found == missed[: len(found) - len(live)] + live
+    until(lambda: incomplete(node) == 1, "the incomplete replay is counted")
+
+
+def test_a_replay_stops_when_the_client_unsubscribes(start):
+    node, panel, missed = stalled_replay(start)
+    with panel:
+        panel.send(wire.unsubscribe("plant/#"))
+        panel.answer(wire.UNSUBACK, on_message=panel.early.append)
+        found = payloads(panel, node)
+    assert 0 < len(found) < len(missed) / 2 and found == missed[: len(found)]
+
+
 def test_a_client_that_returns_to_its_restarted_node_gets_a_replay(start):
     a, b = start(2)
     large = "x" * 400_000

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Reports a subscriber to the other nodes, and gives it the messages that its previous connection missed.
+/// Begins and ends the rounds that give a client the messages that its previous connection missed.
 extension Connection {
     func beginReplay(for session: Session) {
         guard let replay = self.delivery.recorder?.replay, !self.isBridgeLink else { return }
@@ -18,7 +18,7 @@ extension Connection {
         self.shard.whenPeersKnowRoutes { self.request(round) { _ in } }
     }
 
-    /// - Returns: a round that holds live messages until `request` has ended it; nil if there is nothing to replay.
+    /// - Returns: a round that must be passed to `request`; nil if there is nothing to replay.
     func beginRound(for change: SubscriptionChange, of session: Session) -> ReplayRound? {
         let retained = Set(change.retained)
         let subscriptions = change.operations.enumerated().compactMap { index, operation -> ReplayRound.Subscription? in
@@ -42,98 +42,71 @@ extension Connection {
         progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
         session.followsReplay = true
         guard progress.acceptsRounds(now: now) else { return nil }
+        let round = ReplayRound(isResumed: isResumed)
+        let added = progress.add(subscriptions, to: round)
         // A resumed session that queues QoS 0 messages needs no replay, because its queue already has them.
-        let isPending =
-            !(isResumed && self.shard.limits.queuesAtMostOnce)
-            && (progress.hasTicket || progress.isPending
-                || progress.replay.mayHaveTicket(for: progress.subscriber, now: now))
-        let round = ReplayRound(subscriptions, isResumed: isResumed, isPending: isPending)
-        progress.add(round)
-        return isPending ? round : nil
+        guard !isResumed || !self.shard.limits.queuesAtMostOnce else { return nil }
+        let mayHaveTicket = progress.hasTicket || progress.replay.mayHaveTicket(for: progress.subscriber, now: now)
+        guard progress.isPending || mayHaveTicket && !added.isEmpty else { return nil }
+        progress.begin(round, for: added)
+        return round
     }
 
-    /// Fetches and queues the round's messages. All nodes must already know its routes, so that every message is either
-    /// replayed or delivered live.
+    /// Requests the round's cursor, and begins to send its messages. All nodes must already know its routes, so that
+    /// every message is either replayed or delivered live.
     ///
     /// - Parameter acknowledge: runs before any replayed message is sent. It gets the topics whose retained values are
     ///   part of the replay.
-    func request(_ round: ReplayRound, acknowledge: @escaping (Set<[UInt8]>) -> Void) {
+    func request(_ round: ReplayRound, acknowledge: @escaping (ReplayedValues) -> Void) {
         guard let progress = self.replay else { return }
         let finish = NIOLoopBound<(FailoverReplay.Grant?) -> Void>(
-            { self.end(round, with: $0, acknowledge: acknowledge) },
+            { self.onGrant($0, for: round, acknowledge: acknowledge) },
             eventLoop: self.shard.eventLoop
         )
-        let mailbox = self.shard.shared.mailboxes[self.shard.index]
-        let request = FailoverReplay.Request(subscriber: progress.subscriber) { grant in
+        let (shared, mailbox) = (self.shard.shared, self.shard.shared.mailboxes[self.shard.index])
+        // The mark can change while the node runs.
+        progress.replay.fitBudget(toMark: shared.memoryMarkBytes.load(ordering: .relaxed))
+        let query = ReplayQuery(
+            subscriptions: round.pending ?? [],
+            isOnlyAtMostOnce: round.isResumed,
+            time: self.shard.nowMilliseconds,
+            wallTime: self.shard.wallMilliseconds,
+            value: { shared.retained.entry(topic: $0) }
+        )
+        let request = FailoverReplay.Request(subscriber: progress.subscriber, query: query) { grant in
             mailbox.post(.command { _ in finish.value(grant) })
         }
         progress.replay.onEvent(.request(request))
     }
 
-    private func end(_ round: ReplayRound, with grant: FailoverReplay.Grant?, acknowledge: (Set<[UInt8]>) -> Void) {
-        guard let session = self.session, let progress = self.replay else { return }
-        var assembly = ReplayAssembly(round, progress: progress, session: session, shard: self.shard)
-        let held = round.held.take()
-        if let grant {
-            progress.hasTicket = true
-            if held != nil { assembly.add(grant) }
-            if held == nil || !assembly.isComplete, !exchange(&progress.hasCountedOverflow, with: true) {
-                self.shard.note(.failoverReplay, self.metadata)
-            }
-        }
-        assembly.add(held: held ?? SessionQueue())
-        progress.onRoundEnded(now: self.shard.nowMilliseconds)
-        let messages = assembly.finish()
-        self.delivery.beginMessage()
-        // The retained messages of other topics are sent after the replay, because finishing them releases the live
-        // messages.
-        self.whileReplaying { acknowledge(assembly.retainedTopics) }
-        guard self.session === session else { return }
-        if !messages.isEmpty {
-            self.shard.appendAndStore(messages, to: session)
-            self.closeGateBehindQueue(of: session)
-        }
-        self.pump()
+    /// Ends the replays of a connection that is closing.
+    ///
+    /// - Returns: the live messages that were waiting for them. None of them needs to be stored.
+    func stopReplays(_ progress: ReplayProgress, of session: Session) -> SessionQueue {
+        self.abandonReplays(progress, of: session)
+        progress.queuedCopies = nil
+        return progress.takeHeld()
     }
 
-    /// Holds a live message until the replay of its topic is queued, or drops it if it was replayed.
-    ///
-    /// - Returns: false if the caller must deliver the message.
-    @inline(never)
-    func interceptForReplay(
-        _ message: MessageView,
-        _ receiver: CrossShardBuffer.Receiver,
-        retain: Bool,
-        _ session: Session
-    ) -> Bool {
-        guard let progress = self.replay, receiver.share == 0 else { return false }
-        let now = self.shard.nowMilliseconds
-        guard progress.checksMessages(now: now) else {
-            if message.id.isPresent {
-                progress.onDelivered(exchange(&session.lastDelivered, with: message.id), now: now)
-            }
-            return false
+    private func onGrant(_ grant: FailoverReplay.Grant?, for round: ReplayRound, acknowledge: (ReplayedValues) -> Void)
+    {
+        guard let session = self.session, let progress = self.replay else { return }
+        let cursor = round.isPending && self.shard.limits.memoryLevel == 0 ? grant?.cursor : nil
+        if let grant {
+            progress.hasTicket = true
+            if cursor == nil || !grant.isComplete { self.noteIncompleteReplay(progress) }
         }
-        if let round = progress.round(for: message.topic), receiver.qos == .atMostOnce || !round.isResumed {
-            if round.hasReplayed(message.id) { return true }
-            if let (count, bytes) = round.held.map({ ($0.waitingCount, $0.byteCount) }) {
-                round.held?.append(
-                    message,
-                    qos: receiver.qos,
-                    retain: retain,
-                    subscriptionIdentifier: receiver.subscriptionIdentifier
-                )
-                // If too many live messages are being held, abandon the replay so that they can be delivered.
-                if count >= self.shard.configuration.maximumQueuedMessages / 4
-                    || bytes >= self.shard.limits.queuedBytesMax / 4
-                {
-                    self.end(round, with: nil) { _ in }
-                }
-                return true
-            }
+        progress.onGranted(cursor, for: round, now: self.shard.nowMilliseconds)
+        session.mayBeReplaying = true
+        self.whileReplaying {
+            acknowledge(cursor?.values ?? ReplayedValues())
+            // From SUBACK on, the session is owed its live messages, so they cannot stay in memory only.
+            guard self.session === session, progress.holdsMessagesToStore else { return }
+            self.queueReplays(progress, for: session)
+            self.releaseHeldMessages(progress, to: session)
         }
-        progress.onDelivered(message.id, now: now)
-        return false
+        self.pump()
+        self.watchReplay(progress)
     }
 }
 

@@ -3,33 +3,20 @@ import Synchronization
 
 /// The state of `--failover-replay` that a node's shards share. `docs/internals/failover-replay.md` has the design.
 package final class FailoverReplay: Sendable {
-    /// The messages that one node contributes to a replay.
-    package struct Source: Sendable {
-        var buffer: ReplayBuffer
-        /// The offset that converts the contributing node's times to this node's clock.
-        var shift: Int64
-        /// The time at which the replay starts, on this node's clock.
-        var since: UInt64
-
-        package init(_ buffer: ReplayBuffer, shift: Int64, since: UInt64) {
-            (self.buffer, self.shift, self.since) = (buffer, shift, since)
-        }
-    }
-
+    /// The response to a client that has a ticket.
     package struct Grant: Sendable {
-        var ticket: ReplayTicket
-        var sources: [Source]
-        /// False if the client has returned too late, or a node's messages could not be fetched.
-        var isComplete: Bool
+        /// The response to a client that has returned too late.
+        package static var expired: Grant { Grant(cursor: nil, isComplete: false) }
 
-        package init(_ ticket: ReplayTicket, sources: [Source], isComplete: Bool) {
-            (self.ticket, self.sources, self.isComplete) = (ticket, sources, isComplete)
-        }
+        var cursor: ReplayCursor?
+        /// False if some of the messages that the client has missed are not available.
+        package var isComplete: Bool
     }
 
     package struct Request: Sendable {
         package var subscriber: ReplaySubscriber
-        /// Must be called once, in the order of the requests. The sources must be read after the request was made.
+        package var query: ReplayQuery
+        /// Must be called once, in the order of the requests. The buffers must be read after the request was made.
         package var reply: @Sendable (Grant?) -> Void
     }
 
@@ -47,6 +34,7 @@ package final class FailoverReplay: Sendable {
     package let process: ReplaySubscriber.Process
     package let milliseconds: Int64
     package let bytesMax: Int
+    package let budget: ReplayBudget = ReplayBudget(limit: .max)
     /// Runs on the client's event loop, and must return at once.
     let onEvent: @Sendable (Event) -> Void
     private let startedAt: UInt64
@@ -89,6 +77,12 @@ package final class FailoverReplay: Sendable {
     package func messages(of broker: Broker) async -> ReplayBuffer {
         for index in broker.shards.indices { _ = await broker.query(index) { $0.delivery.recorder?.flush() } }
         return self.buffer.withLock { $0 }
+    }
+
+    /// Gives the replays a third of the memory high-water mark. Without a mark, they get enough for the buffers of
+    /// several nodes.
+    func fitBudget(toMark markBytes: Int) {
+        self.budget.limit = markBytes > 0 ? markBytes / 3 : max(128 << 20, 8 * self.bytesMax)
     }
 
     func append(page: [UInt8], at time: UInt64) {

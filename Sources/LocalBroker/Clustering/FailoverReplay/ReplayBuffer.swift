@@ -11,7 +11,14 @@ package struct ReplayBuffer: Sendable {
         var bytes: [UInt8]
     }
 
+    /// Where an entry is, until the buffer changes.
+    struct Place {
+        fileprivate var page: UInt32
+        fileprivate var offset: UInt32
+    }
+
     struct Entry {
+        var place: Place
         var time: UInt64
         var publisher: UInt64
         var record: UnsafeRawBufferPointer
@@ -35,7 +42,7 @@ package struct ReplayBuffer: Sendable {
     /// Moves the whole entries from the start of a peer's bytes into the buffer.
     package mutating func append(entriesOf bytes: inout [UInt8]) {
         var lastTime: UInt64 = 0
-        let length = Self.forEachEntry(in: bytes) { lastTime = max(lastTime, $0.time) }
+        let length = Self.forEachEntry(in: bytes, number: 0) { lastTime = max(lastTime, $0.time) }
         guard length > 0 else { return }
         self.append(page: Array(bytes[..<length]), lastTime: lastTime)
         bytes.removeFirst(length)
@@ -59,33 +66,51 @@ package struct ReplayBuffer: Sendable {
         return (start, bytes)
     }
 
+    /// The pages that were appended since `end` was at `position`. The result reports evictions only if they affect it.
+    package func suffix(from position: Int) -> ReplayBuffer {
+        var suffix = ReplayBuffer()
+        suffix.pages.append(contentsOf: self.pages.reversed().prefix { $0.position >= position }.reversed())
+        suffix.end = self.end
+        if suffix.pages.first?.position ?? self.end > position { suffix.evictedThrough = self.evictedThrough }
+        return suffix
+    }
+
     /// Visits the entries from `time` on. Entries that the same shard recorded are visited in order.
     func forEachEntry(since time: UInt64, _ body: (Entry) -> Void) {
-        for page in self.pages where page.lastTime >= time {
-            _ = Self.forEachEntry(in: page.bytes) { if $0.time >= time { body($0) } }
+        for (number, page) in self.pages.enumerated() where page.lastTime >= time {
+            _ = Self.forEachEntry(in: page.bytes, number: number) { if $0.time >= time { body($0) } }
         }
     }
 
-    /// Reads in place, after checking each length. A record is valid only during its call.
-    ///
+    func withEntry(at place: Place, _ body: (Entry) -> Void) {
+        self.pages[offset: Int(place.page)].bytes.withUnsafeBytes { bytes in
+            if let entry = Self.entry(at: place, in: bytes) { body(entry) }
+        }
+    }
+
     /// - Returns: the length of the whole entries.
-    private static func forEachEntry(in page: [UInt8], _ body: (Entry) -> Void) -> Int {
+    private static func forEachEntry(in page: [UInt8], number: Int, _ body: (Entry) -> Void) -> Int {
         page.withUnsafeBytes { bytes in
             var offset = 0
-            while bytes.count - offset >= Self.headerBytes {
-                let start = offset + Self.headerBytes
-                let end = start + Int(bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian)
-                guard end <= bytes.count else { break }
-                body(
-                    Entry(
-                        time: bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt64.self).littleEndian,
-                        publisher: bytes.loadUnaligned(fromByteOffset: offset + 12, as: UInt64.self).littleEndian,
-                        record: UnsafeRawBufferPointer(rebasing: bytes[start..<end])
-                    )
-                )
-                offset = end
+            while let entry = Self.entry(at: Place(page: UInt32(number), offset: UInt32(offset)), in: bytes) {
+                body(entry)
+                offset += Self.headerBytes + entry.record.count
             }
             return offset
         }
+    }
+
+    /// Reads in place, after checking each length. The record is valid as long as `bytes` is.
+    private static func entry(at place: Place, in bytes: UnsafeRawBufferPointer) -> Entry? {
+        let (offset, start) = (Int(place.offset), Int(place.offset) + Self.headerBytes)
+        guard start <= bytes.count else { return nil }
+        let end = start + Int(bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian)
+        guard end <= bytes.count else { return nil }
+        return Entry(
+            place: place,
+            time: bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt64.self).littleEndian,
+            publisher: bytes.loadUnaligned(fromByteOffset: offset + 12, as: UInt64.self).littleEndian,
+            record: UnsafeRawBufferPointer(rebasing: bytes[start..<end])
+        )
     }
 }

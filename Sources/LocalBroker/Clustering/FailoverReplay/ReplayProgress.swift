@@ -1,8 +1,8 @@
 import NIOCore
 import Protocol
 
-/// Tracks which messages on the replayed topics a connection has received. This joins a replay to the live messages,
-/// and gives the position for the next replay.
+/// A connection's failover replay: its rounds, the live messages that wait for them, and the position for the next
+/// replay. `ReplaySnapshot` has the overview.
 ///
 /// Owned by the shard's event loop.
 final class ReplayProgress {
@@ -18,8 +18,21 @@ final class ReplayProgress {
     let replay: FailoverReplay
     var subscriber: ReplaySubscriber
     private let subscribesUntil: UInt64
-    /// The rounds, oldest first. A topic belongs to the first round that matches it.
-    private var rounds: [ReplayRound] = []
+    private(set) var subscriptions: ReplaySubscriptions = ReplaySubscriptions()
+    /// The rounds that wait for a cursor, and those that have one, each oldest first.
+    private var pending: [ReplayRound] = []
+    private(set) var sending: [ReplayRound] = []
+    private(set) var held: SessionQueue = SessionQueue()
+    private var heldMemory: ReplayBudget.Reservation?
+    /// Some held messages must be stored as soon as their subscription is acknowledged.
+    private(set) var holdsMessagesToStore: Bool = false
+    /// The memory of the replayed messages that were copied into the session's queue.
+    var queuedCopies: ReplayBudget.Reservation?
+    /// How many steps the cursors have advanced.
+    var steps: Int = 0
+    var awaitsTurn: Bool = false
+    var isWatched: Bool = false
+    private var roundCount: Int = 0
     private var filterBytes: Int = 0
     /// Live messages pass unchecked after this time.
     private var checksUntil: UInt64 = 0
@@ -33,27 +46,71 @@ final class ReplayProgress {
         self.subscribesUntil = now.shifted(by: FailoverReplay.subscribeMilliseconds)
     }
 
-    var isPending: Bool { self.rounds.contains { $0.held != nil } }
+    var isPending: Bool { !self.pending.isEmpty }
+    var isActive: Bool { self.isPending || !self.sending.isEmpty }
 
     func acceptsRounds(now: UInt64) -> Bool {
-        now < self.subscribesUntil && self.rounds.count < Self.roundsMax && self.filterBytes < Self.filterBytesMax
+        now < self.subscribesUntil && self.roundCount < Self.roundsMax && self.filterBytes < Self.filterBytesMax
     }
 
-    func add(_ round: ReplayRound) {
-        self.filterBytes += round.subscriptions.reduce(0) { $0 + $1.filter.count + Self.subscriptionBytes }
-        self.rounds.append(round)
-        if round.held != nil { self.checksUntil = .max }
+    /// - Returns: the subscriptions whose filters are new on this connection.
+    func add(_ subscriptions: [ReplayRound.Subscription], to round: ReplayRound) -> [ReplayRound.Subscription] {
+        self.roundCount += 1
+        self.filterBytes += subscriptions.reduce(0) { $0 + $1.filter.count + Self.subscriptionBytes }
+        return subscriptions.filter { self.subscriptions.add($0, to: round) }
     }
 
-    func onRoundEnded(now: UInt64) {
-        if !self.isPending { self.checksUntil = self.hasTicket ? now.shifted(by: Self.liveCopyMilliseconds) : 0 }
+    /// Makes the live messages for these subscriptions wait for the round.
+    func begin(_ round: ReplayRound, for subscriptions: [ReplayRound.Subscription]) {
+        round.pending = subscriptions
+        self.pending.append(round)
+        self.checksUntil = .max
     }
 
-    func checksMessages(now: UInt64) -> Bool { now < self.checksUntil }
+    /// - Parameter cursor: nil if there is nothing to replay.
+    func onGranted(_ cursor: ReplayCursor?, for round: ReplayRound, now: UInt64) {
+        if let index = self.pending.firstIndex(where: { $0 === round }) { self.pending.remove(at: index) }
+        (round.pending, round.cursor) = (nil, cursor)
+        if cursor != nil { self.sending.append(round) }
+        self.limitChecks(now: now)
+    }
 
-    func round(for topic: UnsafeRawBufferPointer) -> ReplayRound? {
-        guard self.replay.filters.match(topic) else { return nil }
-        return self.rounds.first { $0.subscriptions.contains { $0.matches(topic) } }
+    func end(_ round: ReplayRound, now: UInt64) {
+        if let index = self.sending.firstIndex(where: { $0 === round }) { self.sending.remove(at: index) }
+        round.cursor = nil
+        self.limitChecks(now: now)
+    }
+
+    func endAllRounds(now: UInt64) {
+        for round in self.pending + self.sending { (round.pending, round.cursor) = (nil, nil) }
+        (self.pending, self.sending) = ([], [])
+        self.limitChecks(now: now)
+    }
+
+    private func limitChecks(now: UInt64) {
+        if !self.isActive { self.checksUntil = self.hasTicket ? now.shifted(by: Self.liveCopyMilliseconds) : 0 }
+    }
+
+    func checksMessages(now: UInt64) -> Bool { now < self.checksUntil || !self.held.isEmpty }
+
+    /// The subscriptions that match a topic; none if the topic is not replayed.
+    func matches(_ topic: UnsafeRawBufferPointer) -> [ReplaySubscriptions.Match] {
+        self.replay.filters.match(topic) ? self.subscriptions.matches(topic) : []
+    }
+
+    /// - Returns: false if the budget has no room for the message.
+    func hold(_ message: MessageView, qos: QoS, retain: Bool, identifier: UInt32, mustStore: Bool) -> Bool {
+        let memory = self.heldMemory ?? ReplayBudget.Reservation(of: self.replay.budget)
+        guard memory.grow(by: MessageRecord.size(of: message) + SessionQueue.entryBytes) else { return false }
+        self.heldMemory = memory
+        self.held.append(message, qos: qos, retain: retain, subscriptionIdentifier: identifier)
+        self.holdsMessagesToStore = self.holdsMessagesToStore || mustStore
+        return true
+    }
+
+    func takeHeld() -> SessionQueue {
+        (self.heldMemory, self.holdsMessagesToStore) = (nil, false)
+        return exchange(&self.held, with: SessionQueue())
     }
 
     func onDelivered(_ id: MessageID, now: UInt64) {

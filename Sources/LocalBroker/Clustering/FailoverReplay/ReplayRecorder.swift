@@ -9,6 +9,7 @@ final class ReplayRecorder {
     private static var pageBytes: Int { 16 << 10 }
 
     let replay: FailoverReplay
+    let turns: ReplayTurns = ReplayTurns()
     private let filters: TopicRules.Filters
     @exclusivity(unchecked) private var page: [UInt8] = []
     @exclusivity(unchecked) private var count: Int = 0

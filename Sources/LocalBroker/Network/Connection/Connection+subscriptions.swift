@@ -68,15 +68,19 @@ extension Connection {
         }
         let visibility: RouteVisibility? = self.beginPending(change, of: session)
         self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true, visibility: visibility) {
-            let acknowledge = { (replayed: Set<[UInt8]>) in
+            let acknowledge = { (replayed: ReplayedValues) in
                 self.endPending(change, of: session)
                 self.respond(packet, change, replayed: replayed)
             }
-            if let round { self.request(round, acknowledge: acknowledge) } else { acknowledge([]) }
+            if let round { self.request(round, acknowledge: acknowledge) } else { acknowledge(ReplayedValues()) }
         }
     }
 
-    private func respond(_ packet: SubscribePacket, _ change: SubscriptionChange, replayed: Set<[UInt8]> = []) {
+    private func respond(
+        _ packet: SubscribePacket,
+        _ change: SubscriptionChange,
+        replayed: ReplayedValues = ReplayedValues()
+    ) {
         self.respond {
             ShortPackets.writeSubAck(packetID: packet.id, reasons: change.reasons, version: self.version, into: &$0)
         }

@@ -198,7 +198,11 @@ extension Shard {
 
     /// Begins to send retained messages for new subscriptions. All publishers see the routes by now, so messages
     /// retained from now on are delivered anyway.
-    func expectRetained(_ change: SubscriptionChange, of session: Session, except replayed: Set<[UInt8]> = []) {
+    func expectRetained(
+        _ change: SubscriptionChange,
+        of session: Session,
+        except replayed: ReplayedValues = ReplayedValues()
+    ) {
         guard change.wantsStatus || change.isOwed || !self.shared.retained.isEmpty else { return }
         for index in change.retained {
             guard case .subscribe(let filter, let route) = change.operations[index] else { continue }
@@ -211,7 +215,7 @@ extension Shard {
                     options: route.options,
                     subscriptionIdentifier: route.subscriptionIdentifier,
                     isStored: change.isOwed && Self.isOwed(to: filter) && !change.unstoredReplays.contains(index),
-                    skippedTopics: replayed
+                    replayed: replayed
                 )
             )
         }

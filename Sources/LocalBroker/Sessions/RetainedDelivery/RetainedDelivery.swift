@@ -19,8 +19,8 @@ struct RetainedDelivery: Sendable {
     var stamps: ClosedRange<UInt64>?
     /// Selects only imported values. This flag is not stored.
     var isOnlyImported: Bool = false
-    /// The topics whose values a failover replay has already delivered. This set is not stored.
-    var skippedTopics: Set<[UInt8]> = []
+    /// The topics whose values a failover replay delivers instead. This set is not stored.
+    var replayed: ReplayedValues = ReplayedValues()
 }
 
 extension Connection {
@@ -31,6 +31,8 @@ extension Connection {
         guard let session = self.session, !self.isReplaying, self.retainedGate?.pausesQueue != true else { return }
         self.whileReplaying {
             if let queue = BridgeQueue(session, shard: self.shard) { return queue.queueRetained(through: self) }
+            // A failover replay comes first, because its messages may be older than the retained ones.
+            if let progress = self.replay, !self.pumpReplay(progress, to: session) { return }
             self.sendRetainedChunks(to: session)
             self.updateGate(of: session)
         }
@@ -125,7 +127,7 @@ extension Shard {
         defer { self.delivery.beginMessage() }
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
         session.replaySerial = self.shared.wills.serial
-        for entry in chunk.entries where replay.skippedTopics.isEmpty || !replay.skippedTopics.contains(entry.topic) {
+        for entry in chunk.entries where !replay.replayed.contains(entry) {
             if let connection, connection.pacer.room <= roomMin { return RetainedCursor(key: entry.topic) }
             self.withMessage(of: entry, for: session) { message in
                 self.delivery.beginMessage()

@@ -37,6 +37,15 @@ struct ReplayBufferTests {
         #expect(self.times(buffer) == [8, 9, 10] && buffer.evictedThrough == 7)
     }
 
+    @Test("the new part of the failover replay buffer reports an eviction only if it has lost messages itself")
+    func suffix() {
+        var buffer = self.filled()
+        buffer.trim(bytesMax: 70)
+        let (whole, partial) = (buffer.suffix(from: 8 * 23), buffer.suffix(from: 23))
+        #expect(self.times(whole) == [9, 10] && whole.evictedThrough == 0)
+        #expect(self.times(partial) == [8, 9, 10] && partial.evictedThrough == 7)
+    }
+
     @Test("a read position outside the failover replay buffer is clamped to the buffer's start or end")
     func positions() {
         #expect(self.filled().read(from: .max, since: 0, bytesMax: 500).bytes.isEmpty)

@@ -14,12 +14,9 @@ struct ReplayProgressTests {
         let filter = [UInt8](repeating: 0x61, count: 65_535)
         var rounds = 0
         while progress.acceptsRounds(now: 0) {
-            progress.add(
-                ReplayRound(
-                    [.init(filter: filter, options: .init(qos: 0), identifier: 0)],
-                    isResumed: false,
-                    isPending: false
-                )
+            _ = progress.add(
+                [.init(filter: filter, options: .init(qos: 0), identifier: 0)],
+                to: ReplayRound(isResumed: false)
             )
             rounds += 1
         }

@@ -1,0 +1,134 @@
+import NIOCore
+import Protocol
+import Synchronization
+
+/// Sends the messages of a connection's replay cursors. `ReplaySnapshot` has the overview.
+extension Connection {
+    /// For how long a client may leave its replay unread while the budget is nearly used up.
+    private static let replayPatience: TimeAmount = .seconds(2)
+
+    /// Sends replayed messages while the client keeps up, and the waiting live messages after the last one.
+    ///
+    /// - Returns: whether all replays have ended.
+    func pumpReplay(_ progress: ReplayProgress, to session: Session) -> Bool {
+        guard let turns = self.delivery.recorder?.turns else { return true }
+        while let round = progress.sending.first {
+            guard round.cursor?.isAtEnd == false else {
+                progress.end(round, now: self.shard.nowMilliseconds)
+                continue
+            }
+            guard self.acceptsReplayedMessage(for: session), !progress.awaitsTurn else { return false }
+            guard turns.hasTime else {
+                progress.awaitsTurn = true
+                turns.wait(on: self.shard.eventLoop) {
+                    progress.awaitsTurn = false
+                    self.shard.beginTick()
+                    self.pump()
+                }
+                return false
+            }
+            turns.spend(self.sendNext(of: round, progress, to: session) + ReplayTurns.stepBytes)
+        }
+        if !session.state.queue.hasUnsent { progress.queuedCopies = nil }
+        guard !progress.isPending else { return false }
+        self.releaseHeldMessages(progress, to: session)
+        return true
+    }
+
+    /// Copies the rest of the replays into the session's queue, because a live message is about to be stored there.
+    /// They may fill half of the queue, so that they displace no acknowledged message.
+    func queueReplays(_ progress: ReplayProgress, for session: Session) {
+        let shard = self.shard
+        // A resumed session's replay has only QoS 0 messages, which are sent behind the queue anyway.
+        for round in progress.sending where !round.isResumed {
+            let copies = progress.queuedCopies ?? ReplayBudget.Reservation(of: progress.replay.budget)
+            progress.queuedCopies = copies
+            var hasRoom = shard.limits.memoryLevel == 0
+            while round.cursor?.isAtEnd == false {
+                guard hasRoom, shard.limits.retainedQueueBudget.isAvailable(at: shard.now),
+                    session.state.queue.waitingCount < shard.configuration.maximumQueuedMessages / 2,
+                    session.state.queue.byteCount < shard.limits.queuedBytesMax / 2
+                else { return self.abandonReplays(progress, of: session) }
+                let bytes = self.sendNext(of: round, progress, to: session, isPaced: false)
+                shard.limits.retainedQueueBudget.spend(bytes + ReplayTurns.stepBytes)
+                hasRoom = copies.grow(by: bytes + SessionQueue.entryBytes)
+            }
+            progress.end(round, now: shard.nowMilliseconds)
+        }
+    }
+
+    /// Ends all replays early. The caller must release the live messages that wait for them.
+    func abandonReplays(_ progress: ReplayProgress, of session: Session) {
+        if !progress.sending.isEmpty {
+            self.noteIncompleteReplay(progress)
+            // The replays may not have reached the retained values that they were to provide.
+            for index in session.state.retained.indices { session.state.retained[index].replayed = ReplayedValues() }
+        }
+        progress.endAllRounds(now: self.shard.nowMilliseconds)
+    }
+
+    func noteIncompleteReplay(_ progress: ReplayProgress) {
+        if !exchange(&progress.hasCountedOverflow, with: true) { self.shard.note(.failoverReplay, self.metadata) }
+    }
+
+    /// Ends the replays of a client that does not read, if others need their memory.
+    func watchReplay(_ progress: ReplayProgress) {
+        guard !progress.sending.isEmpty, !exchange(&progress.isWatched, with: true) else { return }
+        let steps = progress.steps
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.replayPatience) {
+            progress.isWatched = false
+            guard self.replay === progress, let session = self.session else { return }
+            guard progress.steps == steps, !progress.awaitsTurn, progress.replay.budget.isTight else {
+                return self.watchReplay(progress)
+            }
+            self.shard.beginTick()
+            self.abandonReplays(progress, of: session)
+            self.pump()
+        }
+    }
+
+    private func acceptsReplayedMessage(for session: Session) -> Bool {
+        self.acceptsMessages && session.phase == .present
+            && session.state.queue.waitingCount < self.shard.retainedChunkCount
+            && session.state.queue.byteCount < self.shard.limits.queuedBytesMax / 2 && self.linkHasRoom(for: session)
+    }
+
+    /// Advances a round's cursor by one step.
+    ///
+    /// - Parameter isPaced: the connection has room, so a QoS 0 message need not be queued.
+    /// - Returns: the size of the message.
+    private func sendNext(
+        of round: ReplayRound,
+        _ progress: ReplayProgress,
+        to session: Session,
+        isPaced: Bool = true
+    ) -> Int {
+        guard let step = round.cursor?.next() else { return 0 }
+        progress.steps += 1
+        var bytes = 0
+        let output: ReplayStep.Output = { message, receiver in
+            bytes += MessageRecord.size(of: message)
+            self.sendReplayed(message, receiver, to: session, isPaced: isPaced)
+        }
+        ReplayStep(round: round, progress: progress, session: session, shard: self.shard).run(step, output)
+        return bytes
+    }
+
+    private func sendReplayed(_ message: MessageView, _ receiver: ReplayReceiver, to session: Session, isPaced: Bool) {
+        receiver.withIdentifiers(message) { message, identifier in
+            guard receiver.qos != .atMostOnce || session.state.queue.hasUnsent || !isPaced else {
+                return self.paced { self.send(message, retain: receiver.retain, subscriptionIdentifier: identifier) }
+            }
+            var context = PublishContext()
+            self.delivery.enqueue(
+                message,
+                for: session,
+                qos: receiver.qos,
+                retain: receiver.retain,
+                subscriptionIdentifier: identifier,
+                &context
+            )
+            self.closeGateBehindQueue(of: session)
+        }
+    }
+}

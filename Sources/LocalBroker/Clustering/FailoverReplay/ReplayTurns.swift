@@ -1,0 +1,41 @@
+import NIOCore
+
+/// Shares a shard's event loop between its replays and its other work. All replays together may send a limited amount
+/// in one turn. The loop then reads its sockets, and the replays continue in the order in which they had to stop.
+///
+/// Owned by the shard's event loop.
+final class ReplayTurns {
+    /// The work of one turn, and that of one message besides its size, both expressed in bytes.
+    private static let turnBytes: Int = 1 << 20
+    static let stepBytes: Int = 2_048
+
+    private var remaining: Int = ReplayTurns.turnBytes
+    private var waiting: CircularBuffer<() -> Void> = []
+    private var isScheduled: Bool = false
+
+    var hasTime: Bool { self.remaining > 0 }
+
+    func spend(_ bytes: Int) {
+        self.remaining -= bytes
+    }
+
+    /// Calls `body` in a later turn.
+    func wait(on eventLoop: any EventLoop, _ body: @escaping () -> Void) {
+        self.waiting.append(body)
+        self.schedule(on: eventLoop)
+    }
+
+    private func schedule(on eventLoop: any EventLoop) {
+        guard !self.waiting.isEmpty, !exchange(&self.isScheduled, with: true) else { return }
+        // Pause, as a loop reads its sockets only when no task is ready.
+        eventLoop.assumeIsolated().scheduleTask(in: Shard.pauseTime) {
+            self.remaining = Self.turnBytes
+            while self.hasTime, let next = self.waiting.popFirst() { next() }
+            self.isScheduled = false
+            self.schedule(on: eventLoop)
+        }
+    }
+}
+
+@available(*, unavailable)
+extension ReplayTurns: Sendable {}
