@@ -3,8 +3,8 @@ import DunlinControl
 import LocalBroker
 import NIOCore
 
-/// Keeps the node's `ReplaySnapshot` up to date with the messages of all nodes, and gives each returning client a cursor
-/// that begins at its `ReplayTicket`. One task owns the dispatcher.
+/// Keeps the node's `ReplaySnapshot` up to date with the messages of all nodes, and gives each returning client a
+/// cursor that begins at its `ReplayTicket`. One task owns the dispatcher.
 struct ReplayDispatcher: Sendable {
     private typealias Process = ReplaySubscriber.Process
     private typealias Uses = [ReplayTickets.Key: ReplayTickets.Use]

@@ -81,11 +81,18 @@ extension Connection {
 
     /// Ends the replays of a connection that is closing.
     ///
-    /// - Returns: the live messages that were waiting for them. None of them needs to be stored.
+    /// - Returns: the waiting live messages that were not replayed. None of them needs to be stored.
     func stopReplays(_ progress: ReplayProgress, of session: Session) -> SessionQueue {
         self.abandonReplays(progress, of: session)
         progress.queuedCopies = nil
-        return progress.takeHeld()
+        var unsent = SessionQueue()
+        progress.takeHeld().forEachWaiting { entry, record in
+            guard let message = MessageRecord.read(record),
+                !progress.matches(message.topic).contains(where: { $0.hasReplayed(message, at: entry.qos) })
+            else { return }
+            unsent.append(message, qos: entry.qos, retain: entry.retain, subscriptionIdentifier: 0)
+        }
+        return unsent
     }
 
     private func onGrant(_ grant: FailoverReplay.Grant?, for round: ReplayRound, acknowledge: (ReplayedValues) -> Void)

@@ -149,9 +149,3 @@ extension Connection {
         )
     }
 }
-
-extension ReplaySubscriptions.Match {
-    fileprivate func hasReplayed(_ message: MessageView, at qos: QoS) -> Bool {
-        self.isReplayed && self.round.covers(qos) && self.round.hasReplayed(message.id)
-    }
-}

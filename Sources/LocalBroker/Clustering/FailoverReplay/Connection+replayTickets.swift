@@ -45,12 +45,13 @@ extension Connection {
         let now = self.shard.nowMilliseconds
         progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
         session.followsReplay = false
+        let held = self.stopReplays(progress, of: session)
         let isCutOff = self.hasLostVirtualAddress
         var subscriber = progress.subscriber
         if isCutOff || [.ended(.serverShuttingDown), .ended(.useAnotherServer)].contains(self.ending) {
             let queue = session.state.expirySeconds == 0 ? session.state.queue : nil
             subscriber.ticket = progress.position.ticket(
-                unsent: [queue, self.retainedGate?.takeMessages()].compactMap(\.self),
+                unsent: [queue, self.retainedGate?.takeMessages(), held].compactMap(\.self),
                 unacknowledged: self.unacknowledgedBytes,
                 isOrderly: !isCutOff,
                 now: now

@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// Consecutive messages of a `ReplaySnapshot`, with an index by topic. Immutable, so all threads read it without a lock.
+/// Consecutive messages of a `ReplaySnapshot`, with an index by topic. Immutable, so it is read without a lock.
 ///
 /// The pointers that it provides refer to its own bytes, and are valid only during the call.
 final class ReplaySegment: Sendable {

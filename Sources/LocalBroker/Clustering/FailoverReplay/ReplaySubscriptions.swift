@@ -13,6 +13,11 @@ struct ReplaySubscriptions {
         let round: ReplayRound
         /// Whether the subscription gets the topic's messages from its round.
         var isReplayed: Bool = true
+
+        /// Whether the subscription already has a live message from its round.
+        func hasReplayed(_ message: MessageView, at qos: QoS) -> Bool {
+            self.isReplayed && self.round.covers(qos) && self.round.hasReplayed(message.id)
+        }
     }
 
     /// Further levels of a filter are not indexed, which bounds its memory.
