@@ -8,6 +8,7 @@ final class ReplayTurns {
     /// The work of one turn, and that of one message besides its size, both expressed in bytes.
     private static let turnBytes: Int = 1 << 20
     static let stepBytes: Int = 2_048
+    private static let pauseTime: TimeAmount = .microseconds(200)
 
     private var remaining: Int = ReplayTurns.turnBytes
     private var waiting: CircularBuffer<() -> Void> = []
@@ -27,13 +28,18 @@ final class ReplayTurns {
 
     private func schedule(on eventLoop: any EventLoop) {
         guard !self.waiting.isEmpty, !exchange(&self.isScheduled, with: true) else { return }
-        // Pause, as a loop reads its sockets only when no task is ready.
+        // A loop reads its sockets only when no task is ready. The first timer waits for the end of the tick, which
+        // writes the turn's output and would otherwise use up the pause.
         eventLoop.assumeIsolated().scheduleTask(in: Shard.pauseTime) {
-            self.remaining = Self.turnBytes
-            while self.hasTime, let next = self.waiting.popFirst() { next() }
-            self.isScheduled = false
-            self.schedule(on: eventLoop)
+            _ = eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) { self.runTurn(on: eventLoop) }
         }
+    }
+
+    private func runTurn(on eventLoop: any EventLoop) {
+        self.remaining = Self.turnBytes
+        while self.hasTime, let next = self.waiting.popFirst() { next() }
+        self.isScheduled = false
+        self.schedule(on: eventLoop)
     }
 }
 
