@@ -5,7 +5,7 @@ import Synchronization
 /// Sends the messages of a connection's replay cursors. `ReplaySnapshot` has the overview.
 extension Connection {
     /// For how long a client may leave its replay unread while the budget is nearly used up.
-    private static let replayPatience: TimeAmount = .seconds(2)
+    private static let unreadTimeout: TimeAmount = .seconds(2)
 
     /// Sends replayed messages while the client keeps up, and the waiting live messages after the last one.
     ///
@@ -75,7 +75,7 @@ extension Connection {
     func watchReplay(_ progress: ReplayProgress) {
         guard !progress.sending.isEmpty, !exchange(&progress.isWatched, with: true) else { return }
         let steps = progress.steps
-        self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.replayPatience) {
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.unreadTimeout) {
             progress.isWatched = false
             guard self.replay === progress, let session = self.session else { return }
             guard progress.steps == steps, !progress.awaitsTurn, progress.replay.budget.isTight else {
