@@ -1,0 +1,58 @@
+"""Replays that together exceed the memory high-water mark harm neither their subscribers nor other clients."""
+
+import contextlib
+from pathlib import Path
+
+import pytest
+
+from support import wire
+from support.aging import put
+from support.cluster import Cluster
+from support.durable import Flow
+from support.failover import cluster_with_copies
+from support.node_status import status
+
+# A copy of the 8 MB for each dashboard would take twice the mark.
+FLAGS: list[str] = ["--failover-replay", "plant/#", "--memory-mark", "160M", "--drain-time", "0"]
+DASHBOARDS: list[str] = [f"dashboard{number}" for number in range(40)]
+MESSAGES: int = 1000
+PAYLOAD_BYTES: int = 8000
+
+
+def message(number: int) -> tuple[str, bytes]:
+    return f"plant/machine{number % 100}", str(number).encode().ljust(PAYLOAD_BYTES)
+
+
+@pytest.mark.full
+def test_many_dashboards_get_all_of_a_large_replay_and_no_client_is_refused_under_a_low_memory_mark(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    stopped, survivor = cluster_with_copies(cluster, tmp_path, has_data=True, hosts=[None, None], flags=FLAGS)
+    with contextlib.ExitStack() as stack:
+        for name in DASHBOARDS:
+            stack.enter_context(Flow(stopped, name, clean=True)).subscribe("plant/#", 0)
+        assert stopped.terminate() == 0
+    with Flow(survivor, "sensor", clean=True) as sensor:
+        for number in range(MESSAGES):
+            sensor.publish(*message(number))
+
+    with contextlib.ExitStack() as stack:
+        dashboards = {name: stack.enter_context(Flow(survivor, name, clean=True)) for name in DASHBOARDS}
+        for dashboard in dashboards.values():
+            dashboard.send(wire.subscribe("plant/#", version=4))
+        for name, dashboard in dashboards.items():
+            assert dashboard.packet() == (wire.SUBACK, b"\0\1\0"), f"the subscription of {name} is refused"
+        # A live message follows the replay, so a dashboard that misses messages gets this one too early.
+        put(survivor, "plant/end", "")
+        for number in range(MESSAGES):
+            for name, dashboard in dashboards.items():
+                received = dashboard.message(*dashboard.packet())
+                assert (received.topic, received.payload) == message(number), f"{name} misses message {number}"
+            if number % 50 == 0:
+                with Flow(survivor, f"device{number}", clean=True) as device:
+                    device.subscribe(f"commands/{number}", 1)
+        for name, dashboard in dashboards.items():
+            assert dashboard.messages_until("plant/end") == [], f"{name} gets duplicates"
+
+    limits = status(survivor)["broker"]["limits"]
+    assert (limits["memory"], limits["memory_alarms"], limits["failover_replay"]) == (0, 0, 0)
