@@ -6,6 +6,12 @@ struct MemoryBudget: Sendable {
     /// 0 if there is no mark.
     let markBytes: Int
 
+    /// The memory for all large packets that have not yet arrived completely.
+    var receiveBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 8 }
+
+    /// The memory for all messages that are held until it is known where their sessions are.
+    var redirectionBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 16 }
+
     /// The memory for each offline session's queue. Buffers can be twice as large as their contents.
     func queueBytes(sessions: Int) -> Int {
         self.markBytes == 0 ? .max : self.markBytes / 8 / max(1, sessions)
