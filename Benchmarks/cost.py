@@ -35,6 +35,7 @@ class Cost:
     cpu_seconds: float = 0
     peak_resident_bytes: int = 0
     stall_seconds: float = 0
+    elapsed_seconds: float = 0
 
 
 class StallProbe:
@@ -139,15 +140,20 @@ def wait_until_idle(nodes: list[Node]) -> None:
 
 
 @contextlib.contextmanager
-def measure_cost(node: Node, directory: Path) -> Iterator[Cost]:
-    """The result is filled in when the block has ended and the node is idle again, so that deferred work counts."""
-    cost = Cost()
-    wait_until_idle([node])
-    with contextlib.closing(StallProbe(node)) as stalls:
-        memory, before = Usage(node, directory), cpu_seconds([node])
+def measure_cost(node: Node, directory: Path, *peers: Node) -> Iterator[Cost]:
+    """The result is filled in when the block has ended and the nodes are idle again, so that deferred work counts.
+
+    The CPU time and the stall include the peers, but the memory does not.
+    """
+    cost, nodes = Cost(), [node, *peers]
+    wait_until_idle(nodes)
+    with contextlib.ExitStack() as stack:
+        probes = [stack.enter_context(contextlib.closing(StallProbe(member))) for member in nodes]
+        memory, before, began = Usage(node, directory), cpu_seconds(nodes), time.monotonic()
         yield cost
-        wait_until_idle([node])
-        cost.stall_seconds = stalls.finish()
-        cost.cpu_seconds = cpu_seconds([node]) - before
+        wait_until_idle(nodes)
+        cost.stall_seconds = max(stalls.finish() for stalls in probes)
+        cost.cpu_seconds = cpu_seconds(nodes) - before
+        cost.elapsed_seconds = time.monotonic() - began
         memory.sample()
         cost.peak_resident_bytes = memory.memory_peak

@@ -18,23 +18,21 @@ import contextlib
 import json
 import math
 import resource
-import selectors
-import socket
 import sys
 import tempfile
-import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster import ROOT, Client, Node, cluster, packet, text
-from cost import TIMEOUT_SECONDS, Cost, are_idle, measure_cost, wait_until_idle
+from cost import TIMEOUT_SECONDS, Cost, measure_cost, wait_until_idle
 from deep_queue import MIB, NUMBER_BYTES, wait
 from device_client import PUBLISH, SUBACK, SUBSCRIBE
 from failover import is_in_step
 from instructions import executable, run
 from interruption import support
+from reader import Reader, serve
 from storm import connect_packet
 from users import Results, write_private
 
@@ -43,8 +41,6 @@ MEMORY_MARK_MIB: int = 200
 STALL_MILLISECONDS_MAX: int = 100
 # A connection gets a replay for only 1,024 SUBSCRIBE packets, so further filters share packets.
 SUBSCRIBE_PACKETS_MAX: int = 1000
-# Clients stop waiting for an idle node after this time, which is longer than a node waits for a peer's messages.
-SILENCE_SECONDS: int = 6
 
 # The numbers of messages in the order of their arrival, by topic.
 Messages = dict[bytes, list[int]]
@@ -60,7 +56,7 @@ class Workload:
     stops_gracefully: bool = False
 
 
-class Subscriber:
+class Subscriber(Reader):
     """Sends CONNECT and all SUBSCRIBE packets without waiting for responses, and records the messages that arrive."""
 
     def __init__(self, node: Node, name: str, filters: list[str], expected: Messages) -> None:
@@ -74,8 +70,7 @@ class Subscriber:
         self._received: Messages = defaultdict(list)
         self._missing_subacks: int = len(requests)
         self._missing_messages: int = sum(map(len, expected.values()))
-        self._buffer: bytes = b""
-        self.connection: socket.socket = socket.create_connection(node.address, timeout=TIMEOUT_SECONDS)
+        super().__init__(node)
         self.connection.sendall(connect_packet(name, is_persistent=False) + b"".join(requests))
 
     @property
@@ -87,19 +82,6 @@ class Subscriber:
         """Whether the client has subscribed, and has received each expected message once and in its topic's order."""
         return not self.is_waiting and self._received == self._expected
 
-    def read(self) -> bool:
-        """Handles the packets that have arrived. Returns False if the node has closed the connection."""
-        try:
-            part: bytes = self.connection.recv(MIB)
-        except ConnectionResetError:
-            return False
-        data, start = self._buffer + part, 0
-        while bounds := body_bounds(data, start):
-            self._handle(data[start], data[bounds[0] : bounds[1]])
-            start = bounds[1]
-        self._buffer = data[start:]
-        return bool(part)
-
     def _handle(self, first: int, body: bytes) -> None:
         if first == SUBACK:
             self._missing_subacks -= 1
@@ -107,35 +89,6 @@ class Subscriber:
             end: int = 2 + int.from_bytes(body[:2], "big")
             self._received[body[2:end]].append(int.from_bytes(body[end : end + NUMBER_BYTES], "big"))
             self._missing_messages -= 1
-
-
-def body_bounds(data: bytes, start: int) -> tuple[int, int] | None:
-    """The start and end of the body of the packet at `start`, or None if the packet is incomplete."""
-    length: int = 0
-    for index, byte in enumerate(data[start + 1 : start + 5]):
-        length |= (byte & 0x7F) << 7 * index
-        if byte < 0x80:
-            body: int = start + 2 + index
-            return (body, body + length) if body + length <= len(data) else None
-    return None
-
-
-def serve(node: Node, subscribers: list[Subscriber]) -> None:
-    """Reads until no client is waiting and no data is left, or until the node has nothing more to send."""
-    waiting = {subscriber for subscriber in subscribers if subscriber.is_waiting}
-    deadline: float = time.monotonic() + TIMEOUT_SECONDS
-    with selectors.DefaultSelector() as selector:
-        for subscriber in subscribers:
-            selector.register(subscriber.connection, selectors.EVENT_READ, subscriber)
-        while time.monotonic() < deadline:
-            events = selector.select(SILENCE_SECONDS if waiting else 0)
-            if not events and (not waiting or are_idle([node]) and not selector.select(0)):
-                return
-            for key, _ in events:
-                if not (is_open := key.data.read()):
-                    selector.unregister(key.fileobj)
-                if not is_open or not key.data.is_waiting:
-                    waiting.discard(key.data)
 
 
 def subscribe(stack: contextlib.ExitStack, node: Node, workload: Workload, missed: Messages) -> list[Subscriber]:
