@@ -250,7 +250,8 @@ class Wildcards(Job):
 
     def serve(self, node: Node) -> None:
         client = Client(node, "dashboard")
-        client.subscribe([*(f"+/+/alarm{number}" for number in range(50)), f"+/+/tag{self.size - 1}"])
+        # The wildcards cover each level of the topics, so that the node must visit all of them.
+        client.subscribe([*(f"plant/+/+/alarm{number}" for number in range(50)), f"+/+/tag{self.size - 1}"])
         complete(node, [client], messages=1)
         disconnect(node, [client])
         client.verify(self.numbers[-1:])
