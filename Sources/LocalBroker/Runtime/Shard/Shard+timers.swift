@@ -8,6 +8,9 @@ extension Shard {
         case session(ClientID, token: UInt64, disconnects: UInt64)
     }
 
+    private static let timersPerTurn: Int = 512
+    private static let timerPause: TimeAmount = .microseconds(200)
+
     /// Schedules a call of `look` for when the timer is due. A distant timer is first checked at the whole second
     /// before it is due.
     ///
@@ -22,7 +25,22 @@ extension Shard {
         return time
     }
 
-    func look(at timer: Timer) {
+    /// Handles due timers in turns. After a network outage, the keep alives, wills and sessions of thousands of clients
+    /// can be due at the same time.
+    func look(at timers: ArraySlice<Timer>) {
+        for timer in timers.prefix(Self.timersPerTurn) { self.look(at: timer) }
+        guard timers.count > Self.timersPerTurn else { return }
+        // A loop reads its sockets only when no task is ready. The first delay waits for the end of the tick, which
+        // would otherwise use up the pause.
+        self.eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) {
+            _ = self.eventLoop.assumeIsolated().scheduleTask(in: Self.timerPause) {
+                self.beginTick()
+                self.look(at: timers.dropFirst(Self.timersPerTurn))
+            }
+        }
+    }
+
+    private func look(at timer: Timer) {
         switch timer {
         case .connection(let id): self.connections[id]?.onTimer()
         case .session(let clientID, let token, let disconnects):

@@ -278,7 +278,7 @@ final class Shard {
         self.beginTick()
         // The current tick may have begun earlier, and by its cached clock the timers would not be due yet.
         self.updateClocks()
-        for timer in self.timers.take(at: time) { self.look(at: timer) }
+        self.look(at: self.timers.take(at: time)[...])
     }
 }
 
