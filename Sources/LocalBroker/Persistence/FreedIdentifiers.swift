@@ -119,8 +119,8 @@ package struct FailedPrimaries: Sendable {
     /// - Parameter replicated: the packet identifiers of the messages that the replica has.
     func failedPrimary(of session: UInt64, replicated: [UInt16]) -> FailedPrimary {
         var primary = self.sessions[session] ?? self.other
-        let known = Dictionary(primary.messages.map { ($0.packetID, $0.batch) }) { max($0, $1) }
         let latest = primary.messages.sorted { $0.batch > $1.batch }
+        let known = Dictionary(latest.map { ($0.packetID, $0.batch) }) { max($0, $1) }
         // Keep only the most recently freed identifiers. One that became free long ago can be treated like one that was
         // never used.
         if latest.count > FreedIdentifiers.countOfSession {
@@ -132,11 +132,9 @@ package struct FailedPrimaries: Sendable {
             return FailedPrimary.Message(packetID: packetID, batch: since, isReplicated: true)
         }
         let taken = Set(replicated)
-        primary.messages =
-            replicatedMessages
-            + latest.prefix(FreedIdentifiers.countOfSession).filter {
-                $0.batch > primary.batch && !taken.contains($0.packetID)
-            }
-        return primary
+        let freed = latest.prefix(FreedIdentifiers.countOfSession).filter {
+            $0.batch > primary.batch && !taken.contains($0.packetID)
+        }
+        return FailedPrimary(node: primary.node, batch: primary.batch, messages: replicatedMessages + freed)
     }
 }

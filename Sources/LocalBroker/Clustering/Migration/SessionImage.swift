@@ -237,16 +237,14 @@ enum SessionImage {
         guard let node = bytes.readInteger(as: UInt64.self), let batch = bytes.readInteger(as: UInt64.self),
             let count = bytes.readInteger(as: UInt32.self), Int(count) <= bytes.readableBytes / 11
         else { return false }
-        var failedPrimary = FailedPrimary(node: node, batch: batch, messages: [])
+        var messages: [FailedPrimary.Message] = []
         for _ in 0..<count {
             guard let packetID = bytes.readInteger(as: UInt16.self), let batch = bytes.readInteger(as: UInt64.self),
                 let isReplicated = bytes.readFlag()
             else { return false }
-            failedPrimary.messages.append(
-                FailedPrimary.Message(packetID: packetID, batch: batch, isReplicated: isReplicated)
-            )
+            messages.append(FailedPrimary.Message(packetID: packetID, batch: batch, isReplicated: isReplicated))
         }
-        state.failedPrimary = failedPrimary
+        state.failedPrimary = FailedPrimary(node: node, batch: batch, messages: messages)
         return true
     }
 

@@ -57,7 +57,7 @@ struct PublisherReceipts {
                 self.removeReceipt(stale)
             }
         }
-        if self.session.state.failedPrimary != nil { self.removeReplicatedReceipt(packetID) }
+        self.session.state.failedPrimary?.removeReceipt(packetID)
         self.scheduleStoring()
     }
 
@@ -70,17 +70,13 @@ struct PublisherReceipts {
 
     private func hasReceipt(_ packetID: UInt16) -> Bool {
         self.session.state.received.contains(packetID)
-            || self.session.state.failedPrimary?.messages.contains { $0.isReceipt(for: packetID) } == true
+            || self.session.state.failedPrimary?.hasReceipt(packetID) == true
     }
 
     private func removeReceipt(_ packetID: UInt16) {
-        self.removeReplicatedReceipt(packetID)
+        self.session.state.failedPrimary?.removeReceipt(packetID)
         _ = self.session.state.unconfirmed.remove(packetID)
         if self.session.state.received.remove(packetID) { self.shard.forgetReceipt(packetID, of: self.session) }
-    }
-
-    private func removeReplicatedReceipt(_ packetID: UInt16) {
-        self.session.state.failedPrimary?.messages.removeAll { $0.isReceipt(for: packetID) }
     }
 
     // MARK: Storage
@@ -121,12 +117,5 @@ struct PublisherReceipts {
         let number = self.session.state.storedNumber
         guard number != 0, let fingerprints = self.session.state.fingerprints else { return }
         self.shard.store(StoredFingerprints.change(session: number, group: group, of: fingerprints))
-    }
-}
-
-extension FailedPrimary.Message {
-    /// Whether this entry serves as the receipt for the packet identifier, as it does after a failover.
-    fileprivate func isReceipt(for packetID: UInt16) -> Bool {
-        self.packetID == packetID && self.isReplicated && !self.isRetransmitted
     }
 }

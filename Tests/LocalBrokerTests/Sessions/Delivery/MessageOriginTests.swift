@@ -115,6 +115,18 @@ struct MessageOriginTests {
         #expect(other.retransmittedMessage(7) == .init(node: 77, batch: 3, isReplicated: false))
     }
 
+    @Test("after a failover, a client with 65,535 QoS 2 messages in flight can release or retransmit each one once")
+    func fullWindow() {
+        let replicated = Array(1...UInt16(30_000))
+        var primary = FreedIdentifiers(after: 5).failedPrimaries(7).failedPrimary(of: 1, replicated: replicated)
+        #expect((1...UInt16.max).filter { primary.hasReceipt($0) } == replicated)
+        for packetID in 1...UInt16(10_000) { primary.removeReceipt(packetID) }
+        let earlier = (1...UInt16.max).map { primary.retransmittedMessage($0)?.isReplicated }
+        #expect(earlier == (1...UInt16.max).map { (10_001...30_000).contains($0) })
+        #expect((1...UInt16.max).count { primary.hasReceipt($0) } == 0)
+        #expect((1...UInt16.max).compactMap { primary.retransmittedMessage($0) }.count == 0)
+    }
+
     @Test("a replica remembers only the last 1,000 QoS 2 packet identifiers that a session has freed")
     func manyFreed() {
         var freed = FreedIdentifiers(after: 0)
