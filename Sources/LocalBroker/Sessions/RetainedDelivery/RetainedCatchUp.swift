@@ -1,3 +1,4 @@
+import HeapModule
 import NIOCore
 import Protocol
 import Synchronization
@@ -66,8 +67,8 @@ final class RetainedCatchUp {
     private var unstoredBytes: Int = 0
     /// The topics for which each subscriber has `Progress.olderValue`.
     private var outdated: [ClientID: Set<[UInt8]>] = [:]
-    /// The topics that were due at the last search.
-    private var ready: [[UInt8]] = []
+    /// The topics that were due at the last search. Sorting them all at once would stall the shard.
+    private var ready: Heap<BytesPlace> = Heap()
     private var matches = RouteMatches()
     private var isScheduled: Bool = false
 
@@ -299,11 +300,11 @@ final class RetainedCatchUp {
         let isWaiting: Bool = self.shard.shared.retainedConflicts.expectsBacklog.load(ordering: .relaxed)
         if self.ready.isEmpty {
             let limit: NIODeadline = isWaiting ? now - Self.backlogTimeMax : now
-            self.ready = self.topics.filter { $0.value.due <= limit }.keys.sorted { $1.lexicographicallyPrecedes($0) }
+            self.ready = Heap(self.topics.compactMap { $0.value.due <= limit ? BytesPlace($0.key) : nil })
         }
         var wills: [[UInt8]: UInt64] = [:]
         for _ in 0..<Self.topicsPerTurn {
-            guard let name: [UInt8] = self.ready.popLast() else { break }
+            guard let name: [UInt8] = self.ready.popMin()?.bytes else { break }
             guard let topic: Topic = self.topics[name], topic.due <= now else { continue }
             guard !self.awaitsStore(for: topic, named: name), !self.awaitsRefutation(of: topic, named: name) else {
                 continue
