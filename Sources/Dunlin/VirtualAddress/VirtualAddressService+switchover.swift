@@ -133,8 +133,9 @@ extension ClusterNode {
             return AddressUpdate.Response()
         }
         router.add(VirtualClientsRequest.self) { request in
-            let rest = await service.broker.virtualClients().drop { $0.number <= request.after ?? 0 }
-            return VirtualClientsRequest.Response(items: Array(rest.prefix(VirtualClientsRequest.pageSize)))
+            let limit = VirtualClientsRequest.pageSize
+            let page = await service.broker.virtualClients(after: request.after ?? 0, limit: limit)
+            return VirtualClientsRequest.Response(items: page)
         }
     }
 }

@@ -39,12 +39,23 @@ extension Broker {
     }
 
     /// The clients that are connected to the virtual address, in the order of their numbers.
-    package func virtualClients() async -> [VirtualClient] {
+    ///
+    /// - Parameter number: the number of the last client of the previous page.
+    package func virtualClients(after number: UInt64 = 0, limit: Int = .max) async -> [VirtualClient] {
         var clients: [VirtualClient] = []
         for index in self.shards.indices {
-            clients += await self.query(index) { $0.virtualConnections.compactMap(\.virtualClient) } ?? []
+            let part: [VirtualClient]? = await self.query(index) { shard in
+                // Describing a client is the expensive step, so only the clients of the page are described.
+                let later = shard.virtualConnections.filter { $0.number > number }.sorted { $0.id < $1.id }
+                var page: [VirtualClient] = []
+                for connection in later where page.count < limit {
+                    if let client = connection.virtualClient { page.append(client) }
+                }
+                return page
+            }
+            clients += part ?? []
         }
-        return clients.sorted { $0.number < $1.number }
+        return Array(clients.sorted { $0.number < $1.number }.prefix(limit))
     }
 
     /// Disconnects the clients of the virtual address. They reconnect to the same address, so no server is named.
