@@ -59,6 +59,16 @@ struct LinkRequestTests {
         for node in nodes { try await node.stop() }
     }
 
+    @Test("a link request that arrives while the peer is starting gets its response once the peer is ready")
+    func early() async throws {
+        let nodes = try await self.pair()
+        async let responses = self.send(nodes[0], "?", within: .seconds(30))
+        #expect(try await nodes[1].waitForHub { !$0.requests.earlyRequests.isEmpty })
+        try await nodes[1].run { _, hub in hub.requests.responder = { $0 } }
+        #expect(try await responses == [PeerResponse(name: "b", outcome: .response(ByteBuffer(string: "?")))])
+        for node in nodes { try await node.stop() }
+    }
+
     @Test("a request to all peers reports a peer whose link is down as unlinked, instead of waiting for it")
     func unsupported() async throws {
         let nodes = try await self.pair()

@@ -15,7 +15,16 @@ final class PeerRequests: LinkRequestHandler {
     unowned let hub: LinkHub
     let failover: FailoverCoordinator
     /// Responds to other nodes' requests; nil if this node does not.
-    var responder: (@Sendable (ByteBuffer) async -> ByteBuffer)?
+    var responder: (@Sendable (ByteBuffer) async -> ByteBuffer)? {
+        didSet {
+            for (request, number, link) in exchange(&self.earlyRequests, with: []) where self.responder != nil {
+                self.onRequest(request, number, on: link)
+            }
+        }
+    }
+    /// The latest requests that arrived without a responder. Links open while a node is starting, and a peer that got no
+    /// response would wait for its whole timeout.
+    private(set) var earlyRequests: [(request: ByteBuffer, number: UInt64, link: IncomingLink)] = []
     /// Called with a peer's name when the link to it opens.
     var linkObservers: [@Sendable (String) -> Void] = []
     /// Pending consistency checks, by number.
@@ -109,7 +118,12 @@ final class PeerRequests: LinkRequestHandler {
     /// Responds to a peer's request. The response is sent in parts, with other frames possibly between them. Requests
     /// beyond `requestsMax` get no response.
     func onRequest(_ request: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
-        guard let responder = self.responder, link.openRequests < Self.requestsMax else { return }
+        guard let responder = self.responder else {
+            guard !self.hub.isStopping else { return }
+            self.earlyRequests = self.earlyRequests.suffix(Self.requestsMax - 1) + [(request, number, link)]
+            return
+        }
+        guard link.openRequests < Self.requestsMax else { return }
         link.openRequests += 1
         let bound = NIOLoopBound(link, eventLoop: self.hub.loop)
         let loop = self.hub.loop
