@@ -1,3 +1,4 @@
+import Foundation
 import Testing
 
 @testable import Dunlin
@@ -27,5 +28,21 @@ struct ReplayServiceTests {
         #expect(await node.serve())
         #expect(try await respond(to: ReplayLookup(clients: [subscriber])).contains(#""identity":4711"#))
         await node.stop()
+    }
+
+    @Test(
+        "the failover replay of a peer's messages begins at the failed node's last confirmation to that peer",
+        arguments: [(nil, 49_900), (50_500, 50_400), (44_000, 43_900), (1_000, 39_900)] as [(UInt64?, UInt64)]
+    )
+    func start(contact: UInt64?, expected: UInt64) {
+        let failed = ReplaySubscriber.Process(name: "failed", epoch: 1)
+        var mirror = ReplayMirror(since: 0, source: 1)
+        let contacts: ReplayTickets.Failures = contact.map { [failed: $0] } ?? [:]
+        mirror.apply(
+            .init(now: 60_000, position: 0, bytes: .init(), end: 0, evictedThrough: 0, contacts: contacts),
+            bytesMax: 1,
+            now: 60_000
+        )
+        #expect(mirror.start(for: ReplayTicket(failureOf: failed, at: 50_000)) == expected)
     }
 }

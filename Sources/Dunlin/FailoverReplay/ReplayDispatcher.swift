@@ -80,7 +80,7 @@ struct ReplayDispatcher: Sendable {
 
     /// - Returns: whether all running nodes have sent their messages.
     private mutating func updateSnapshot(for tickets: [ReplayTicket], uses: Uses) async -> Bool {
-        guard let earliest = tickets.map(\.since).min() else { return true }
+        guard let earliest = tickets.map(\.earliestStart).min() else { return true }
         if earliest < self.snapshot?.since ?? .max {
             let since = earliest.shifted(by: -Self.leadMilliseconds)
             self.replaceSnapshot(with: ReplaySnapshot(since: since, budget: self.replay.budget))

@@ -51,11 +51,12 @@ struct ReplayMirror: Sendable {
         return ReplaySnapshot.Addition(messages, source: self.source, shift: self.shift)
     }
 
-    /// The time of the first of the peer's messages that the client may have missed, on this node's clock.
+    /// The time of the first of the peer's messages that the client may have missed, on this node's clock. After a
+    /// failure, only the peer knows which of its messages the failed node had confirmed.
     func start(for ticket: ReplayTicket) -> UInt64 {
         let contact = ticket.failed.flatMap { self.contacts[$0] }.map {
             ReplayTicket.start(afterContactAt: $0.shifted(by: self.shift))
         }
-        return max(ticket.since, contact ?? 0)
+        return max(contact ?? ticket.since, ticket.earliestStart)
     }
 }

@@ -31,6 +31,8 @@ final class ReplayService: Sendable {
         /// can report them again.
         var earlyTickets: ReplayTickets = ReplayTickets()
         var feed: Feed = Feed(pageSize: ReplayService.pageSize)
+        /// The peers that must get the whole list.
+        var peersToRestart: Set<String> = []
         var requests: [FailoverReplay.Request] = []
         var tasks: [Task<Void, Never>] = []
     }
@@ -39,6 +41,7 @@ final class ReplayService: Sendable {
     private static let batchTime: Duration = .milliseconds(10)
     private static let retryTime: Duration = .milliseconds(250)
     private static let sweepInterval: Duration = .seconds(60)
+    private static let retireInterval: Duration = .milliseconds(500)
     private static let candidatesMax: Int = 64
     /// The maximum number of subscribers in an update, chosen so that it fits into a request even with the longest
     /// tickets.
@@ -72,13 +75,14 @@ final class ReplayService: Sendable {
             state.replay = replay
         }
         await replay.attach(to: self.broker)
-        self.cluster.observeNewLinks { [weak self] in self?.restartFeed(for: $0, replay) }
-        for peer in await self.cluster.contacts().peers { self.restartFeed(for: peer.name, replay) }
+        self.cluster.observeNewLinks { [weak self] in self?.restartFeed(for: $0) }
+        for peer in await self.cluster.contacts().peers { self.restartFeed(for: peer.name) }
         self.state.withLock {
             $0.tasks = [
                 Task { for await _ in self.changes.stream { await self.sendUpdates(from: node, replay) } },
                 Task { await self.serve(ReplayDispatcher(replay, cluster: self.cluster, node: node)) },
                 Task { await ReplayConfirmer(replay, cluster: self.cluster, node: node).run() },
+                Task { await self.retireLeftovers(replay) },
                 Task {
                     // Tickets and mirrors must expire even if no client connects. Cancellation ends the loop.
                     while (try? await Task.sleep(for: Self.sweepInterval)) != nil { self.requests.continuation.yield() }
@@ -106,6 +110,8 @@ final class ReplayService: Sendable {
                 for subscriber in update.changed { tickets.addReported(subscriber, shift: shift, now: now) }
                 for key in update.closed { tickets.onClosed(key, now: now) }
             }
+            // Report the tickets that the update has retired.
+            self.changes.continuation.yield()
             return [:]
         }
         router.add(ReplayLookup.self) { lookup in
@@ -186,18 +192,38 @@ final class ReplayService: Sendable {
         }
     }
 
+    /// Runs until its task is cancelled.
+    private func retireLeftovers(_ replay: FailoverReplay) async {
+        while (try? await Task.sleep(for: Self.retireInterval)) != nil {
+            let now = self.broker.nowMilliseconds
+            if replay.withTickets({ $0.retireLeftovers(now: now) }) { self.changes.continuation.yield() }
+        }
+    }
+
     private func changeFeed(_ change: (inout Feed) -> Void) {
         self.state.withLock { change(&$0.feed) }
         self.changes.continuation.yield()
     }
 
-    private func restartFeed(for peer: String, _ replay: FailoverReplay) {
+    private func restartFeed(for peer: String) {
         guard !peer.isPromotedReplicaName else { return }
+        self.state.withLock { _ = $0.peersToRestart.insert(peer) }
+        self.changes.continuation.yield()
+    }
+
+    private func queueWholeLists(_ replay: FailoverReplay) async {
+        let peers = self.state.withLock { exchange(&$0.peersToRestart, with: []) }
+        guard !peers.isEmpty else { return }
+        let contacts = await self.cluster.contacts()
+        let earliest = self.broker.nowMilliseconds.shifted(by: -replay.milliseconds)
         self.changeFeed { feed in
-            let (tickets, uses) = replay.withTickets { ($0.unused(of: replay.process), $0.allUses) }
+            let tickets = replay.withTickets {
+                $0.toReport(by: replay.process, peers: contacts.peers, contacts: contacts.times, earliest: earliest)
+            }
+            let uses = replay.withTickets { $0.allUses }
             var entries: [(FeedKey, FeedEntry)] = tickets.map { (.subscriber($0.key), .subscriber($0)) }
             for (key, use) in uses { entries.append((.use(key), .use(key, use))) }
-            feed.restart(for: peer, adding: entries)
+            for peer in peers { feed.restart(for: peer, adding: entries) }
         }
     }
 
@@ -205,6 +231,7 @@ final class ReplayService: Sendable {
         // The pause turns a burst of subscriptions into one update. It cannot fail, as this task is never cancelled.
         try? await Task.sleep(for: Self.batchTime)
         while true {
+            await self.queueWholeLists(replay)
             let uses = replay.withTickets { $0.takeUnreportedUses() }
             let (pages, now) = self.state.withLock { state in
                 for (key, use) in uses { state.feed.update(.use(key), to: .use(key, use), isFinal: true) }
@@ -214,7 +241,7 @@ final class ReplayService: Sendable {
             await withDiscardingTaskGroup { group in
                 for page in pages {
                     let update = Self.update(for: page, of: replay.process, now: now)
-                    group.addTask { await self.send(update, to: page.peer, from: node, replay) }
+                    group.addTask { await self.send(update, to: page.peer, from: node) }
                 }
             }
         }
@@ -234,12 +261,7 @@ final class ReplayService: Sendable {
         return update
     }
 
-    private func send(
-        _ update: ReplayUpdate,
-        to peer: String,
-        from node: StatusCollector,
-        _ replay: FailoverReplay
-    ) async {
+    private func send(_ update: ReplayUpdate, to peer: String, from node: StatusCollector) async {
         // Check this before sending, so that an update that is in flight when the node begins to stop is still retried.
         // The last tickets are queued behind that update.
         let mayRepeat = self.state.withLock { !$0.tasks.isEmpty }
@@ -254,7 +276,7 @@ final class ReplayService: Sendable {
             // Retry after a delay, because a peer on release 0.6.0 refuses updates while it starts and does not
             // announce when it is ready. The sleep cannot fail, as this task is never cancelled.
             try? await Task.sleep(for: Self.retryTime)
-            self.restartFeed(for: peer, replay)
+            self.restartFeed(for: peer)
         }
     }
 }

@@ -55,8 +55,8 @@ struct ReplayTicketFinder: Sendable {
         return result
     }
 
-    /// Asks a peer for the clients' tickets. A client can reconnect before its old node's update arrives, and a
-    /// restarted node has received no updates.
+    /// Asks a peer for the clients' tickets. A client can reconnect before its old node's update arrives, or
+    /// before a restarted node has received the peers' lists.
     ///
     /// - Returns: whether the peer responded. A peer without failover replay counts as not responding, which is
     ///   harmless because it has reported no subscribers.

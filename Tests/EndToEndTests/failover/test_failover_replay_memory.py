@@ -8,6 +8,7 @@ import pytest
 from support import wire
 from support.aging import put
 from support.cluster import Cluster
+from support.dunlin import until
 from support.durable import Flow
 from support.failover import cluster_with_copies
 from support.node_status import status
@@ -56,3 +57,33 @@ def test_many_dashboards_get_all_of_a_large_replay_and_no_client_is_refused_unde
 
     limits = status(survivor)["broker"]["limits"]
     assert (limits["memory"], limits["memory_alarms"], limits["failover_replay"]) == (0, 0, 0)
+
+
+@pytest.mark.full
+def test_clients_that_never_read_lose_their_replays_and_a_later_client_gets_all_of_its_own(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    stopped, survivor = cluster_with_copies(cluster, tmp_path, has_data=True, hosts=[None, None], flags=FLAGS)
+    with contextlib.ExitStack() as stack:
+        for name in [*DASHBOARDS, "reader"]:
+            stack.enter_context(Flow(stopped, name, clean=True)).subscribe("plant/#", 0)
+        assert stopped.terminate() == 0
+    # With the snapshot, a copy of these messages for each dashboard takes over three quarters of the replays' budget.
+    live_count = 115
+    with Flow(survivor, "sensor", clean=True) as sensor, contextlib.ExitStack() as stack:
+        for number in range(MESSAGES):
+            sensor.publish(*message(number))
+        for name in DASHBOARDS:
+            stack.enter_context(Flow(survivor, name, clean=True)).subscribe("plant/#", 0)
+        for number in range(MESSAGES, MESSAGES + live_count):
+            sensor.publish(*message(number))
+        until(lambda: status(survivor)["broker"]["limits"]["failover_replay"] > 0, "an unread replay ends")
+
+        with Flow(survivor, "reader", clean=True) as reader:
+            reader.subscribe("plant/#", 0)
+            for number in range(MESSAGES + live_count):
+                received = reader.message(*reader.packet())
+                assert (received.topic, received.payload) == message(number), f"the reader misses message {number}"
+
+    limits = status(survivor)["broker"]["limits"]
+    assert (limits["memory"], limits["memory_alarms"]) == (0, 0)

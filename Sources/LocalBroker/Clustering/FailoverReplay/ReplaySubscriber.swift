@@ -39,17 +39,25 @@ package struct ReplaySubscriber: Codable, Hashable, Sendable {
 package struct ReplayTicket: Codable, Hashable, Sendable {
     /// How long before the last contact with a failed node the replay for its clients begins.
     package static let overlapMilliseconds: Int64 = 100
+    /// How much earlier the replay may begin if that node was behind. It limits the duplicates after a long congestion.
+    static let lagMillisecondsMax: Int64 = 10_000
     /// Limits the streams in `delivered`, because each restart of a node begins new ones.
     static let streamsMax: Int = 256
 
     /// When the connection ended.
     package var time: UInt64
-    /// No earlier message is replayed. It precedes `time` by as long as a message may have been in transit.
+    /// Where the replay begins. It precedes `time` by as long as a message may have been in transit.
     package var since: UInt64
     /// The sequence number of the last message that was sent to the client from each stream.
     var delivered: [UInt64: UInt64] = [:]
     /// The process that failed; nil if it reported the end of the connection.
     package var failed: ReplaySubscriber.Process?
+
+    /// No earlier message is replayed. A failed node may have been further behind with one peer's messages than with
+    /// those of the node that derived this ticket.
+    package var earliestStart: UInt64 {
+        self.failed == nil ? self.since : self.since.shifted(by: -Self.lagMillisecondsMax)
+    }
 
     /// The start of a replay for the clients of a node that last confirmed messages at this time.
     package static func start(afterContactAt time: UInt64) -> UInt64 { time.shifted(by: -Self.overlapMilliseconds) }

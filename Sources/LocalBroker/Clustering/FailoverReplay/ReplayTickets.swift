@@ -6,9 +6,12 @@
 ///
 /// - It can use only a ticket of the latest interruption, and starts at the furthest position of all similar clients.
 /// - When a connection ends, the unused tickets from before it began are *retired*, because its client could take one.
+/// - They are also retired `returnMilliseconds` after a match by alias, because that client may lose its connection
+///   without the node noticing. Until then, its next connection cannot be told from the return of a similar client.
 /// - A ticket that arrives only after such a connection has ended, as after a network partition, is retired at once.
 ///
-/// Retired tickets count as used, and the nodes exchange all uses.
+/// Retired tickets count as used, and the nodes exchange all uses. On a new link, they also exchange the tickets of
+/// other processes, because the peer may be the only node that knows of a client's return.
 package struct ReplayTickets: Sendable {
     package typealias Key = ReplaySubscriber.Key
     /// The time of the last contact with each unresponsive or ended process.
@@ -23,10 +26,10 @@ package struct ReplayTickets: Sendable {
     package static let lifetimeMilliseconds: Int64 = 2 * 3_600_000
     /// `expire` keeps at most this many tickets, and as many uses.
     private static let countMax: Int = 50_000
-    /// The number of entries in `successions`. Hashes that share an entry can only retire a late ticket needlessly.
-    private static let successionSlots: UInt64 = 16_381
-    /// Limits the duplicates after the failure of a peer whose link has been congested for a long time.
-    private static let lagMillisecondsMax: Int64 = 10_000
+    /// The number of entries in `returnTimes`. Hashes that share an entry can only retire a late ticket needlessly.
+    private static let returnTimeSlots: UInt64 = 16_381
+    /// For how long after the first match by alias the similar clients can still use their tickets.
+    static let returnMilliseconds: Int64 = 5_000
 
     /// For each peer, the time before which it has delivered all of this node's messages to its clients.
     package var confirmations: [ReplaySubscriber.Process: UInt64] = [:]
@@ -35,8 +38,10 @@ package struct ReplayTickets: Sendable {
     private var aliases: [UInt64: SimilarSubscribers] = [:]
     private var uses: [Key: (use: Use, time: UInt64)] = [:]
     private var unreportedUses: [Key: Use] = [:]
-    /// For each identity and alias, when the latest of the ended connections had subscribed.
-    private var successions: [UInt64: UInt64] = [:]
+    /// For each identity and alias, the time before which its tickets are retired.
+    private var returnTimes: [UInt64: UInt64] = [:]
+    /// The matches by alias that have not yet retired the remaining tickets, oldest first.
+    private var aliasMatches: [(aliases: [UInt64], time: UInt64)] = []
     /// Uses before this time are forgotten, so earlier tickets are invalid.
     private var horizon: UInt64 = 0
     /// When each open connection was first reported.
@@ -48,8 +53,25 @@ package struct ReplayTickets: Sendable {
     package var hasOpenSubscribers: Bool { !self.openCounts.isEmpty }
     package var allUses: [Key: Use] { self.uses.mapValues(\.use) }
 
-    package func unused(of process: ReplaySubscriber.Process) -> [ReplaySubscriber] {
-        self.subscribers.values.filter { $0.key.process == process && self.uses[$0.key] == nil }
+    /// The interrupted connections that `process` reports on a new link. An unreachable node may still have its
+    /// connections, so a failure counts only once the node has restarted.
+    ///
+    /// - Parameter earliest: the connections of other processes that ended before this time are omitted.
+    package func toReport(
+        by process: ReplaySubscriber.Process,
+        peers: Set<ReplaySubscriber.Process>,
+        contacts: Failures,
+        earliest: UInt64
+    ) -> [ReplaySubscriber] {
+        let (running, failures) = (peers.union([process]), self.confirmed(contacts))
+        return self.subscribers.keys.compactMap { key in
+            guard self.uses[key]?.use != .byOwner, let subscriber = self.interrupted(key, failures: failures),
+                let ticket = subscriber.ticket
+            else { return nil }
+            guard key.process != process else { return subscriber }
+            let hasRestarted = running.contains { $0.name == key.process.name && $0 != key.process }
+            return ticket.time >= earliest && (ticket.failed == nil || hasRestarted) ? subscriber : nil
+        }
     }
 
     package func hasOpenSubscribers(at process: ReplaySubscriber.Process) -> Bool { self.openCounts[process] != nil }
@@ -65,7 +87,7 @@ package struct ReplayTickets: Sendable {
             guard let limit = self.confirmations[process]?.shifted(by: ReplayTicket.overlapMilliseconds) else {
                 continue
             }
-            result[process] = max(min(time, limit), time.shifted(by: -Self.lagMillisecondsMax))
+            result[process] = max(min(time, limit), time.shifted(by: -ReplayTicket.lagMillisecondsMax))
         }
         return result
     }
@@ -123,7 +145,7 @@ package struct ReplayTickets: Sendable {
     }
 
     private func hasSuccessor(_ hash: UInt64, after time: UInt64) -> Bool {
-        self.successions[hash % Self.successionSlots] ?? 0 > time
+        self.returnTimes[hash % Self.returnTimeSlots] ?? 0 > time
     }
 
     private mutating func remove(_ key: Key) {
@@ -149,15 +171,33 @@ package struct ReplayTickets: Sendable {
     /// Records the end of a connection, with its ticket if it was interrupted.
     mutating func onEnded(_ subscriber: ReplaySubscriber, subscribedAt: UInt64, now: UInt64) {
         let own = self.identities[subscriber.identity] ?? []
-        let similar = subscriber.aliases.flatMap { alias in
-            self.aliases[alias]?.unused { _, key in key.map { self.hasEnded($0, by: subscribedAt) } ?? true } ?? []
-        }
         self.use(own.filter { self.hasEnded($0, by: subscribedAt) }, .byOwner, now: now)
-        self.use(similar, .byAlias, now: now)
-        for hash in [subscriber.identity] + subscriber.aliases where !self.hasSuccessor(hash, after: subscribedAt) {
-            self.successions[hash % Self.successionSlots] = subscribedAt
-        }
+        self.noteReturn(of: subscriber.identity, at: subscribedAt)
+        self.retire(subscriber.aliases, endedBy: subscribedAt, now: now)
         if !subscriber.isOpen { self.add(subscriber) }
+    }
+
+    /// Retires the tickets that similar clients have not used within `returnMilliseconds`. Call it regularly.
+    ///
+    /// - Returns: whether there are uses to report.
+    @discardableResult
+    package mutating func retireLeftovers(now: UInt64) -> Bool {
+        let due = Array(self.aliasMatches.prefix { $0.time.shifted(by: Self.returnMilliseconds) <= now })
+        self.aliasMatches.removeFirst(due.count)
+        for match in due { self.retire(match.aliases, endedBy: match.time, now: now) }
+        return !self.unreportedUses.isEmpty
+    }
+
+    private mutating func retire(_ aliases: [UInt64], endedBy time: UInt64, now: UInt64) {
+        for alias in aliases {
+            let keys = self.aliases[alias]?.unused { _, key in key.map { self.hasEnded($0, by: time) } ?? true }
+            self.use(keys ?? [], .byAlias, now: now)
+            self.noteReturn(of: alias, at: time)
+        }
+    }
+
+    private mutating func noteReturn(of hash: UInt64, at time: UInt64) {
+        if !self.hasSuccessor(hash, after: time) { self.returnTimes[hash % Self.returnTimeSlots] = time }
     }
 
     private func hasEnded(_ key: Key, by time: UInt64) -> Bool { self.subscribers[key]?.ticket?.time ?? .max <= time }
@@ -171,7 +211,7 @@ package struct ReplayTickets: Sendable {
         let limit = self.horizon
         for (key, subscriber) in self.subscribers where subscriber.ticket?.time ?? .max < limit { self.remove(key) }
         self.uses = self.uses.filter { $0.value.time >= limit }
-        self.successions = self.successions.filter { $0.value >= limit }
+        self.returnTimes = self.returnTimes.filter { $0.value >= limit }
         self.confirmations = self.confirmations.filter { $0.value >= limit }
     }
 
@@ -225,6 +265,7 @@ package struct ReplayTickets: Sendable {
         earliest: UInt64,
         now: UInt64
     ) -> (ticket: ReplayTicket, uses: [Key: Use])? {
+        self.retireLeftovers(now: now)
         // A client that keeps its ID does not take the tickets of others.
         guard self.identities[client.identity] == nil else {
             let own = self.ownTickets(of: client, failures: failures)
@@ -238,6 +279,7 @@ package struct ReplayTickets: Sendable {
             self.use(self.aliases[alias]?.unused { process, _ in process != latest } ?? [], .byAlias, now: now)
         }
         self.use([match.key], .byAlias, now: now)
+        self.aliasMatches.append((client.aliases, now))
         return (match.ticket, [match.key: .byAlias])
     }
 

@@ -24,6 +24,7 @@ private struct MovingSite {
 
     private static let stream: UInt64 = 1
 
+    private let hasHalfOpenConnections: Bool
     private var random: SplitMix64
     private var nodes: [Node] = ["a", "b", "c"].map { Node(process: Process(name: $0, epoch: 1)) }
     private var clients: [Client] = [nil, nil, nil, nil, 1, 2].map { Client(identity: $0) }
@@ -34,7 +35,8 @@ private struct MovingSite {
     private(set) var replayCount: Int = 0
     private(set) var duplicates: [String] = []
 
-    init(seed: UInt64) {
+    init(seed: UInt64, hasHalfOpenConnections: Bool = false) {
+        self.hasHalfOpenConnections = hasHalfOpenConnections
         self.random = SplitMix64(seed: seed)
     }
 
@@ -44,14 +46,26 @@ private struct MovingSite {
             self.clients[index].lastReceived = self.now
         }
         self.now += 200
+        for node in self.nodes.indices where self.nodes[node].tickets.retireLeftovers(now: self.now) {
+            self.report(from: node) { _ in }
+        }
         let client = Int.random(in: self.clients.indices, using: &self.random)
         switch Int.random(in: 0..<20, using: &self.random) {
         case 0, 1: self.switchOver()
         case 2: if self.isolated == nil { self.restart(Int.random(in: self.nodes.indices, using: &self.random)) }
         case 3: if let node = self.isolated.take() { self.link(node) } else { self.isolateHolder() }
+        case 4 where self.hasHalfOpenConnections: self.abandonConnection(of: client)
         case 4, 5, 6: self.end(client, ticket: nil)
         default: if self.clients[client].connection == nil { self.connect(client) }
         }
+    }
+
+    /// The client gives up on its connection, and its node does not notice.
+    private mutating func abandonConnection(of client: Int) {
+        guard self.clients[client].identity == nil, let connection = self.clients[client].connection,
+            self.now >= connection.subscribedAt.shifted(by: ReplayTickets.returnMilliseconds)
+        else { return }
+        self.clients[client].connection = nil
     }
 
     private func peers(of node: Int) -> [Int] {
@@ -102,9 +116,14 @@ private struct MovingSite {
             self.nodes[to].failures[sender.process] = nil
             self.nodes[to].tickets.note(sender.tickets.allUses, now: now)
             self.nodes[to].tickets.removeOpen { $0 == sender.process }
-            for subscriber in open + sender.tickets.unused(of: sender.process) {
-                self.nodes[to].tickets.addReported(subscriber, shift: 0, now: now)
-            }
+            let interrupted = sender.tickets.toReport(
+                by: sender.process,
+                peers: Set(self.peers(of: from).map { self.nodes[$0].process }),
+                contacts: sender.failures,
+                earliest: now - 60_000
+            )
+            for subscriber in open + interrupted { self.nodes[to].tickets.addReported(subscriber, shift: 0, now: now) }
+            self.report(from: to) { _ in }
         }
     }
 
@@ -158,12 +177,21 @@ private struct MovingSite {
 @Suite("Tickets for a failover replay while the virtual address moves")
 struct ReplayTicketMovesTests {
     /// No message is published within the documented overlap before an interruption, so any duplicate is a fault.
+    /// With seed 1374, a client returns to a restarted node while the only node that has its ticket is unreachable.
     @Test(
         "no similar client gets a message twice through switchovers, partitions and restarts",
-        arguments: UInt64(1)...20
+        arguments: Array(UInt64(1)...20) + [1_374]
     )
     func moves(seed: UInt64) {
         var site = MovingSite(seed: seed)
+        for _ in 0..<500 { site.step() }
+        #expect(site.duplicates == [])
+        #expect(site.replayCount > 50)
+    }
+
+    @Test("a client that reconnects after a half-open connection gets no message twice", arguments: UInt64(1)...10)
+    func halfOpenConnections(seed: UInt64) {
+        var site = MovingSite(seed: seed, hasHalfOpenConnections: true)
         for _ in 0..<500 { site.step() }
         #expect(site.duplicates == [])
         #expect(site.replayCount > 50)

@@ -34,6 +34,16 @@ struct ReplayTicketsTests {
         #expect(starts == [4_900, 4_900, nil, 4_900])
     }
 
+    @Test("five seconds after a similar client has returned, only its owner can use a remaining failover replay ticket")
+    mutating func leftovers() {
+        for identity: UInt64 in [1, 2] { self.tickets.add(self.subscriber(identity, aliases: [70])) }
+        let starts = [(3, 9_000), (4, 14_000), (2, 14_000)].map { (identity: UInt64, now: UInt64) in
+            let client = self.subscriber(identity, aliases: [70])
+            return self.tickets.take(for: client, failures: [self.failed: 5_000], earliest: 0, now: now)?.ticket.since
+        }
+        #expect(starts == [4_900, nil, 4_900])
+    }
+
     @Test("the failover replay for a failed node's clients begins at its last confirmation, if it was behind")
     mutating func confirmations() {
         let starts = [nil, 49_950, 47_000, 1_000].map { (time: UInt64?) in
