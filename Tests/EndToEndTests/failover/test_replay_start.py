@@ -13,7 +13,7 @@ from support.aging import disconnect, put, receive
 from support.dunlin import until
 from support.durable import Flow
 from support.members import command
-from support.node_status import wait_for_links, wait_for_routes
+from support.node_status import status, wait_for_links, wait_for_routes
 
 FLAGS = ["--drain-time", "0", "--failover-replay", "plant/#"]
 
@@ -131,6 +131,8 @@ def test_the_last_release_and_this_one_replay_for_each_other(cluster, monkeypatc
     # The client's new node has to fetch messages from a node of the other release, too.
     leaving, successor, source = add(is_old_first), add(not is_old_first), add(is_old_first)
     wait_for_links(leaving, successor, source)
+    # Release 0.6.0 drops requests while it starts, and the sender then reports no subscribers for over a second.
+    until(lambda: status(source)["node"]["uptime_seconds"] >= 2, "the first reports have been repeated")
     with subscriber(leaving, "panel") as panel, subscriber(leaving, ""):
         wait_for_subscribers(leaving, successor, source)
         for node in (successor, source):
