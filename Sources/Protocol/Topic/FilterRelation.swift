@@ -1,6 +1,5 @@
 /// Compares two valid topic filters (without `$share/…`) as sets of topics. `covers` and `overlaps` read the filters in
-/// place and do not allocate, because a client may subscribe to thousands of filters at once, and each filter is
-/// compared with every ACL rule.
+/// place and do not allocate, because a client may subscribe to thousands of filters at once.
 ///
 /// As in MQTT, a wildcard in the first level matches no topic that begins with `$`, and `a/#` matches `a`.
 package enum FilterRelation {

@@ -163,6 +163,7 @@ final class AccessControl: Sendable {
     func rules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
         var rules = self.compileRules(clientID: clientID, userName: userName, grant: grant, acl: acl)
         rules?.isSparkplugAware = self.isSparkplugAware
+        rules?.buildIndex()
         return rules
     }
 

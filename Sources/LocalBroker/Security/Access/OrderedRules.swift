@@ -5,6 +5,9 @@ import Protocol
 /// Topics and filters are read in place, and no pointer outlives a call.
 struct OrderedRules: Sendable, Equatable {
     private var rules: [OrderedRule] = []
+    private var filters: FilterList = FilterList()
+    /// For each position in `filters`, the index of its rule; nil if both have the same order.
+    private var ruleIndices: [Int]?
 
     init(_ patterns: [OrderedRule], clientID: String, userName: String?) {
         let client = [UInt8](clientID.utf8)
@@ -22,27 +25,52 @@ struct OrderedRules: Sendable, Equatable {
                 rule.filter = filter
             }
             self.rules.append(rule)
+            self.filters.append(rule.filter)
         }
+        self.ruleIndices = self.filters.buildIndex()
     }
 
     func allowsPublish(to topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool) -> Bool? {
-        self.rules.first {
+        let index = self.firstIndex(.covering, topic) {
             $0.appliesToPublish && $0.qos.contains(qos.rawValue) && $0.retain != !retain && $0.covers(topic)
-        }?.allows
+        }
+        return index.map { self.rules[$0].allows }
     }
 
     func allowsSubscription(to filter: UnsafeRawBufferPointer, qos: UInt8) -> Bool? {
-        self.rules.first { $0.decides(on: filter, qos: qos) }?.allows
+        self.firstIndex(.covering, filter) { $0.decides(on: filter, qos: qos) }.map { self.rules[$0].allows }
     }
 
     /// Whether a topic may be read. A wider subscription does not bypass a denial.
     func allowsReading(_ topic: UnsafeRawBufferPointer) -> Bool? {
-        self.rules.first { $0.allows ? $0.appliesToSubscribe && $0.overlaps(topic) : $0.hides(partOf: topic) }?.allows
+        let index = self.firstIndex(.overlapping, topic) {
+            $0.allows ? $0.appliesToSubscribe && $0.overlaps(topic) : $0.hides(partOf: topic)
+        }
+        return index.map { self.rules[$0].allows }
     }
 
     /// Whether `allowsReading` may deny a topic of the subscription.
     func hides(partOf filter: UnsafeRawBufferPointer, qos: UInt8) -> Bool {
-        self.rules.prefix { !$0.decides(on: filter, qos: qos) }.contains { $0.hides(partOf: filter) }
+        guard let hiding = self.firstIndex(.overlapping, filter, where: { $0.hides(partOf: filter) }) else {
+            return false
+        }
+        return hiding < self.firstIndex(.covering, filter) { $0.decides(on: filter, qos: qos) } ?? .max
+    }
+
+    /// The first rule that satisfies a predicate, which must imply that the rule has this relation to the query.
+    private func firstIndex(
+        _ relation: FilterList.Relation,
+        _ query: UnsafeRawBufferPointer,
+        where predicate: (OrderedRule) -> Bool
+    ) -> Int? {
+        guard let ruleIndices = self.ruleIndices else { return self.rules.firstIndex(where: predicate) }
+        var first: Int?
+        _ = self.filters.search(relation, query) { position, _ in
+            let index = ruleIndices[position]
+            if index < first ?? .max, predicate(self.rules[index]) { first = index }
+            return false
+        }
+        return first
     }
 }
 

@@ -15,12 +15,11 @@ final class ReadFilter: Sendable {
     /// rule set for each ACL.
     private let rules: [TopicRules]
     /// Subscriptions that the application has made for the client, although the rules allow none of their topics.
-    private let exempt: TopicRules.Filters
+    private let exempt: FilterList
     /// If set, a topic must also match one of these subscriptions, which the authorizer or the service has approved.
-    let approved: TopicRules.Filters?
+    let approved: FilterList?
 
-    init(_ rules: [TopicRules], exempt: TopicRules.Filters = TopicRules.Filters(), approved: TopicRules.Filters? = nil)
-    {
+    init(_ rules: [TopicRules], exempt: FilterList = FilterList(), approved: FilterList? = nil) {
         self.rules = rules
         self.exempt = exempt
         self.approved = approved

@@ -3,40 +3,11 @@ import Protocol
 /// The topics that one client may publish and subscribe to. The rules are compiled with the client's identifier and
 /// user name when it connects. `ACLFile` explains which rule wins.
 struct TopicRules: Sendable, Equatable {
-    /// Filters in one array, so that a search needs no reference counting.
-    struct Filters: Sendable, Equatable {
-        private var bytes: [UInt8] = []
-        private var ends: [Int] = []
+    typealias Filters = FilterList
 
-        var isEmpty: Bool { self.ends.isEmpty }
-
-        mutating func append(_ filter: [UInt8]) {
-            self.bytes += filter
-            self.ends.append(self.bytes.count)
-        }
-
-        /// Whether any filter matches the topic. Does not allocate.
-        func match(_ topic: UnsafeRawBufferPointer) -> Bool {
-            self.contains { TopicFilter.matches(filter: $0, topic: topic) }
-        }
-
-        /// Whether the predicate holds for any filter. Does not allocate.
-        @inline(__always)
-        func contains(where predicate: (UnsafeRawBufferPointer) -> Bool) -> Bool {
-            self.bytes.withUnsafeBytes { bytes in
-                var start = 0
-                for end in self.ends {
-                    if predicate(UnsafeRawBufferPointer(rebasing: bytes[start..<end])) { return true }
-                    start = end
-                }
-                return false
-            }
-        }
-    }
-
-    var publish = Filters()
-    var subscribe = Filters()
-    var denied = Filters()
+    var publish = FilterList()
+    var subscribe = FilterList()
+    var denied = FilterList()
     /// These rules take precedence over `publish` and `subscribe`, but not over `denied`.
     var ordered: OrderedRules?
     /// Whether everything that no rule mentions is left to the topic service.
@@ -44,6 +15,13 @@ struct TopicRules: Sendable, Equatable {
     /// Whether a client that may read a topic may also read its Sparkplug certificate, unless a rule denies the
     /// certificate's own topic.
     var isSparkplugAware: Bool = false
+
+    /// Prepares the rules for searching. Call it after adding the last filter.
+    mutating func buildIndex() {
+        self.publish.buildIndex()
+        self.subscribe.buildIndex()
+        self.denied.buildIndex()
+    }
 
     /// Whether a message may be published to a topic.
     func allowsPublish(to topic: UnsafeRawBufferPointer, qos: QoS = .atMostOnce, retain: Bool = false) -> Bool {
@@ -80,22 +58,22 @@ struct TopicRules: Sendable, Equatable {
             if self.isSparkplugAware, let original = Sparkplug.original(of: requested) {
                 let coverage = self.coverage(of: original, qos: qos)
                 if coverage == .full, self.ordered?.hides(partOf: requested, qos: qos) != true,
-                    !self.denied.contains(where: { FilterRelation.overlaps($0, requested) })
+                    !self.denied.overlaps(requested)
                 {
                     return .full
                 }
                 return coverage == .nothing || part.count < filter.count ? .nothing : .part
             }
             let isAllowed: Bool = decision ?? self.allowsOthers
-            if isAllowed || self.subscribe.contains(where: { FilterRelation.covers($0, requested) }),
+            if isAllowed || self.subscribe.covers(requested),
                 self.ordered?.hides(partOf: requested, qos: qos) != true,
-                !self.denied.contains(where: { FilterRelation.overlaps($0, requested) })
+                !self.denied.overlaps(requested)
             {
                 return .full
             }
             guard part.count == filter.count,
-                isAllowed || self.subscribe.contains(where: { FilterRelation.overlaps($0, requested) }),
-                !self.denied.contains(where: { FilterRelation.covers($0, requested) })
+                isAllowed || self.subscribe.overlaps(requested),
+                !self.denied.covers(requested)
             else { return .nothing }
             return .part
         }

@@ -59,15 +59,14 @@ struct Suspension {
         let approved = session.state.subscriptions.keys.lazy.filter { !self.unapproved.contains($0) }
         return ReadFilter(
             [rules ?? TopicRules(allowsOthers: true)],
-            exempt: TopicRules.Filters(subscriptions: self.exempt),
-            approved: needsApproval ? TopicRules.Filters(subscriptions: approved) : nil
+            exempt: FilterList(subscriptions: self.exempt),
+            approved: needsApproval ? FilterList(subscriptions: approved) : nil
         )
     }
 }
 
-extension TopicRules.Filters {
+extension FilterList {
     fileprivate init(subscriptions: some Sequence<FilterKey>) {
-        self.init()
-        for filter in subscriptions { self.append(Array(TopicRules.matchingPart(of: filter.bytes))) }
+        self.init(subscriptions.lazy.map { Array(TopicRules.matchingPart(of: $0.bytes)) })
     }
 }
