@@ -8,17 +8,11 @@ import Synchronization
 final class PressureMonitor {
     private struct Entry {
         weak var session: Session?
-        /// The topics of the messages that arrived for the session. Unless `readsAll` is set, they are listed instead
-        /// of the session's filters, because a client must not affect topics that it may not read.
-        var topics: Set<[UInt8]> = []
-        var readsAll: Bool = false
-        var condition: PressuredFilter.Condition?
-        var wasConnected: Bool = false
+        var filters: PressuredSubscriptions = PressuredSubscriptions()
     }
 
     /// How far a queue may exceed its byte limit with messages that were already accepted: the capacity of one link.
     private static let excessBytesMax: Int = 64 << 20
-    private static let topicsMax: Int = 1024
     private static let slowInterval: TimeAmount = .milliseconds(20)
     private static let fullInterval: TimeAmount = .milliseconds(250)
 
@@ -48,8 +42,8 @@ final class PressureMonitor {
         guard self.shard.rejectsWhenFull(session) || self.isSlow(session) else { return }
         var isNew: Bool = self.entries[session.slot]?.session !== session
         if isNew { self.entries[session.slot] = Entry(session: session) }
-        if !session.readsAll, let count: Int = self.entries[session.slot]?.topics.count, count < Self.topicsMax {
-            isNew = self.entries[session.slot]?.topics.insert(Array(message.topic)).inserted == true
+        if !session.readsAll, self.entries[session.slot]?.filters.acceptsTopics == true {
+            isNew = self.entries[session.slot]?.filters.add(topic: Array(message.topic)) == true
         }
         guard isNew, !self.hasChanges else { return }
         self.hasChanges = true
@@ -92,56 +86,25 @@ final class PressureMonitor {
                 self.hasChanges = true
                 continue
             }
-            let isConnected: Bool = session.connection != nil
-            // A connected client may have changed its subscriptions.
-            guard
-                isConnected || entry.wasConnected || condition != entry.condition || session.readsAll != entry.readsAll
-            else { continue }
-            self.entries[slot] = Entry(
-                session: session,
-                topics: entry.topics,
-                readsAll: session.readsAll,
+            let inputs = PressuredSubscriptions.Inputs(
+                subscriptions: session.state.subscriptions,
                 condition: condition,
-                wasConnected: isConnected
+                isConnected: session.connection != nil,
+                readsAll: session.readsAll
             )
-            self.hasChanges = true
+            if self.entries[slot]?.filters.update(inputs) == true { self.hasChanges = true }
         }
         if exchange(&self.hasChanges, with: false),
             self.shard.shared.pressure.replace(
-                Set(self.entries.values.flatMap(Self.filters)),
+                Set(self.entries.values.lazy.flatMap(\.filters.listed)),
                 of: .shard(self.shard.index)
             )
         {
             self.shard.shared.observer.withLock { $0 }?.pressureChanged()
         }
         guard !self.entries.isEmpty else { return }
-        let isAnySlow: Bool = self.entries.values.contains { $0.condition == .slow }
+        let isAnySlow: Bool = self.entries.values.contains { $0.filters.isSlow }
         self.scheduleReview(in: isAnySlow ? Self.slowInterval : Self.fullInterval)
-    }
-
-    private static func filters(of entry: Entry) -> [PressuredFilter] {
-        guard let session = entry.session, let condition = entry.condition else { return [] }
-        var filters: [PressuredFilter] = []
-        for (key, subscription) in session.state.subscriptions where subscription.options.qos > 0 {
-            var own = PressuredFilter(condition, filter: key.bytes)
-            if key.isShared {
-                own.filter = Array(
-                    key.bytes.dropFirst("$share/".utf8.count).drop { $0 != UInt8(ascii: "/") }.dropFirst()
-                )
-                if session.connection == nil { own.condition = .fullOfflineMember }
-            }
-            // A mount point can make a filter invalid. The pointer does not leave the closure.
-            if own.filter.withUnsafeBytes({ TopicFilter.isValid($0, shared: false) }) { filters.append(own) }
-        }
-        if entry.readsAll { return filters }
-        let index = PressureIndex(Set(filters))
-        return entry.topics.compactMap { (topic: [UInt8]) -> PressuredFilter? in
-            // The pointer does not leave the closure.
-            let matched: PressuredFilter.Condition? = topic.withUnsafeBytes { bytes in
-                [condition, .fullOfflineMember].first { index.has($0, topic: bytes) }
-            }
-            return matched.map { PressuredFilter($0, filter: topic) }
-        }
     }
 }
 

@@ -9,8 +9,9 @@ final class PressureTable: Sendable {
     }
 
     private let sources: Mutex<[Source: Set<PressuredFilter>]> = Mutex([:])
-    private let index: Mutex<PressureIndex> = Mutex(PressureIndex())
-    /// One bit for each condition in the index, so that publishers normally take no lock.
+    /// Each source has its own index, so that a change does not rebuild the others.
+    private let indexes: Mutex<[Source: PressureIndex]> = Mutex([:])
+    /// One bit for each condition in the table, so that publishers normally take no lock.
     private let conditions: Atomic<UInt8> = Atomic(0)
 
     /// The filters of this node's own subscribers.
@@ -28,10 +29,9 @@ final class PressureTable: Sendable {
         self.sources.withLock { sources in
             guard filters != sources[source] ?? [] else { return false }
             sources[source] = filters.isEmpty ? nil : filters
-            let all: Set<PressuredFilter> = Set(sources.values.joined())
-            let index = PressureIndex(all)
-            self.index.withLock { $0 = index }
-            self.conditions.store(all.reduce(0) { $0 | Self.bit($1.condition) }, ordering: .relaxed)
+            let index = filters.isEmpty ? nil : PressureIndex(filters)
+            self.indexes.withLock { $0[source] = index }
+            self.conditions.store(sources.values.joined().reduce(0) { $0 | Self.bit($1.condition) }, ordering: .relaxed)
             return true
         }
     }
@@ -45,7 +45,7 @@ final class PressureTable: Sendable {
     @inline(__always)
     func has(_ condition: PressuredFilter.Condition, for message: MessageView) -> Bool {
         guard self.conditions.load(ordering: .relaxed) & Self.bit(condition) != 0 else { return false }
-        return self.index.withLock { $0 }.has(condition, topic: message.topic)
+        return self.indexes.withLock { $0 }.values.contains { $0.has(condition, topic: message.topic) }
     }
 
     /// Whether all members that a group has at a peer are busy.
