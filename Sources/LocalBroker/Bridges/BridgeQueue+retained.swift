@@ -9,15 +9,20 @@ extension BridgeQueue {
         let missed: MissedRetained = MissedRetained(queue: self)
         if missed.isPending, self.hasRoomForRetained, connection.acceptsMessages { missed.resend() }
         var context = PublishContext()
-        for _ in 0..<RetainedDelivery.chunksPerTick {
-            guard let index = self.session.state.retained.firstIndex(where: { self.isReady($0, connection) }) else {
+        while true {
+            guard
+                let (offset, replay) = self.session.state.retained.enumerated().first(where: {
+                    self.isReady($0.element, connection)
+                })
+            else {
                 self.session.mayBeReplaying = !self.session.state.retained.isEmpty || missed.isPending
                 return
             }
-            self.session.state.retained.swapAt(0, index)
-            let replay: RetainedDelivery = self.session.state.retained[0]
+            guard connection.takeReplayTurn() else { return }
+            self.session.state.retained.swapFirst(with: offset)
             let qos: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
+            self.shard.replayTurns.spend(chunk.work(limit: self.shard.retainedChunkCount))
             self.shard.forEachMessage(in: chunk, of: replay, for: self.session) { message, _ in
                 guard replay.stamps?.contains(message.stamp) != false, !self.hasPublished(message),
                     !replay.isOnlyImported || message.isImportedValue()
@@ -26,7 +31,6 @@ extension BridgeQueue {
             }
             self.shard.advanceReplay(of: self.session, to: chunk.next)
         }
-        if !connection.isDirty { self.shard.markDirty(connection) }
     }
 
     /// Whether a retained message came from this bridge's remote broker, which may have changed or deleted it since.
@@ -42,11 +46,10 @@ extension BridgeQueue {
         guard let held = self.session.state.subscriptions[FilterKey(filter)] else { return }
         var stamps: ClosedRange<UInt64>? = stamps
         var onlyImported: Bool = onlyImported
-        for unfinished in self.session.state.retained where unfinished.filter == filter {
+        for unfinished in self.session.state.retained.remove(filter: filter) {
             onlyImported = onlyImported && unfinished.isOnlyImported
             stamps = unfinished.stamps.flatMap { stamps?.spanning($0) }
         }
-        self.session.state.retained.removeAll { $0.filter == filter }
         self.session.state.retained.append(
             RetainedDelivery(
                 filter: filter,

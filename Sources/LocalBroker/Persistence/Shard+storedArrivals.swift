@@ -25,9 +25,10 @@ extension Shard {
     private func storeMigrated(_ session: Session, isNew: Bool) {
         session.isUnstored = false
         var owed: [FilterKey: RetainedCursor] = [:]
-        for index in session.state.retained.indices {
-            session.state.retained[index].isStored = session.state.storedNumber != 0
-            owed[FilterKey(session.state.retained[index].filter)] = session.state.retained[index].cursor
+        let isStored = session.state.storedNumber != 0
+        session.state.retained.updateAll { delivery in
+            delivery.isStored = isStored
+            owed[FilterKey(delivery.filter)] = delivery.cursor
         }
         for (filter, held) in session.state.subscriptions {
             self.storeSubscription(filter.bytes, held, of: session, retainedFrom: owed[filter])

@@ -11,23 +11,13 @@ extension Connection {
     ///
     /// - Returns: whether all replays have ended.
     func pumpReplay(_ progress: ReplayProgress, to session: Session) -> Bool {
-        guard let turns = self.delivery.recorder?.turns else { return true }
         while let round = progress.sending.first {
             guard round.cursor?.isAtEnd == false else {
                 progress.end(round, now: self.shard.nowMilliseconds)
                 continue
             }
-            guard self.acceptsReplayedMessage(for: session), !progress.awaitsTurn else { return false }
-            guard turns.hasTime else {
-                progress.awaitsTurn = true
-                turns.wait(on: self.shard.eventLoop) {
-                    progress.awaitsTurn = false
-                    self.shard.beginTick()
-                    self.pump()
-                }
-                return false
-            }
-            turns.spend(self.sendNext(of: round, progress, to: session) + ReplayTurns.stepBytes)
+            guard self.acceptsReplayedMessage(for: session), self.takeReplayTurn() else { return false }
+            self.shard.replayTurns.spend(self.sendNext(of: round, progress, to: session) + ReplayTurns.stepBytes)
         }
         if !session.state.queue.hasUnsent { progress.queuedCopies = nil }
         guard !progress.isPending else { return false }
@@ -62,7 +52,7 @@ extension Connection {
         if !progress.sending.isEmpty {
             self.noteIncompleteReplay(progress)
             // The replays may not have reached the retained values that they were to provide.
-            for index in session.state.retained.indices { session.state.retained[index].replayed = ReplayedValues() }
+            session.state.retained.updateAll { $0.replayed = ReplayedValues() }
         }
         progress.endAllRounds(now: self.shard.nowMilliseconds)
     }
@@ -78,7 +68,8 @@ extension Connection {
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.unreadTimeout) {
             progress.isWatched = false
             guard self.replay === progress, let session = self.session else { return }
-            guard progress.steps == steps, !progress.awaitsTurn, progress.replay.budget.isTight else {
+            guard progress.steps == steps, !self.shard.replayTurns.isWaiting(self.id), progress.replay.budget.isTight
+            else {
                 return self.watchReplay(progress)
             }
             self.shard.beginTick()

@@ -30,7 +30,6 @@ final class ReplayProgress {
     var queuedCopies: ReplayBudget.Reservation?
     /// How many steps the cursors have advanced.
     var steps: Int = 0
-    var awaitsTurn: Bool = false
     var isWatched: Bool = false
     private var roundCount: Int = 0
     private var filterBytes: Int = 0

@@ -9,8 +9,7 @@ final class ReplayRecorder {
     private static var pageBytes: Int { 16 << 10 }
 
     let replay: FailoverReplay
-    let turns: ReplayTurns = ReplayTurns()
-    private let filters: TopicRules.Filters
+    private let filters: FilterList
     @exclusivity(unchecked) private var page: [UInt8] = []
     @exclusivity(unchecked) private var count: Int = 0
     @exclusivity(unchecked) private var lastTime: UInt64 = 0

@@ -1,7 +1,8 @@
 import NIOCore
 
-/// Shares a shard's event loop between its replays and its other work. All replays together may send a limited amount
-/// in one turn. The loop then reads its sockets, and the replays continue in the order in which they had to stop.
+/// Shares a shard's event loop between its other work and its replays, both of retained messages and after a failover.
+/// All replays together may send a limited amount in one turn. The loop then reads its sockets, and the replays
+/// continue in the order in which they had to stop.
 ///
 /// Owned by the shard's event loop.
 final class ReplayTurns {
@@ -11,7 +12,8 @@ final class ReplayTurns {
     private static let pauseTime: TimeAmount = .microseconds(200)
 
     private var remaining: Int = ReplayTurns.turnBytes
-    private var waiting: CircularBuffer<() -> Void> = []
+    private var waiting: CircularBuffer<(connection: UInt64, body: () -> Void)> = []
+    private var waitingConnections: Set<UInt64> = []
     private var isScheduled: Bool = false
 
     var hasTime: Bool { self.remaining > 0 }
@@ -20,9 +22,12 @@ final class ReplayTurns {
         self.remaining -= bytes
     }
 
-    /// Calls `body` in a later turn.
-    func wait(on eventLoop: any EventLoop, _ body: @escaping () -> Void) {
-        self.waiting.append(body)
+    func isWaiting(_ connection: UInt64) -> Bool { self.waitingConnections.contains(connection) }
+
+    /// Calls `body` in a later turn, unless the connection is already waiting for one.
+    func wait(_ connection: UInt64, on eventLoop: any EventLoop, _ body: @escaping () -> Void) {
+        guard self.waitingConnections.insert(connection).inserted else { return }
+        self.waiting.append((connection, body))
         self.schedule(on: eventLoop)
     }
 
@@ -37,7 +42,10 @@ final class ReplayTurns {
 
     private func runTurn(on eventLoop: any EventLoop) {
         self.remaining = Self.turnBytes
-        while self.hasTime, let next = self.waiting.popFirst() { next() }
+        while self.hasTime, let next = self.waiting.popFirst() {
+            self.waitingConnections.remove(next.connection)
+            next.body()
+        }
         self.isScheduled = false
         self.schedule(on: eventLoop)
     }

@@ -10,6 +10,9 @@ struct RetainedWalk: Sendable {
         case end
     }
 
+    /// The limit on lookups in `begin`. A filter may skip many messages without a match.
+    private static let lookupsMax: Int = 16
+
     private let filters: [[UInt8]]
     /// The current filter, and the start of its next chunk.
     private var index = 0
@@ -23,7 +26,7 @@ struct RetainedWalk: Sendable {
 
     /// Reads the first chunks immediately, so that a small result excludes messages that are retained later.
     mutating func begin(in shared: BrokerShared) {
-        for _ in 0..<RetainedDelivery.chunksPerTick where self.found.count < RetainedDelivery.chunkCount {
+        for _ in 0..<Self.lookupsMax where self.found.count < RetainedDelivery.chunkCount {
             self.readPart(of: shared)
         }
     }

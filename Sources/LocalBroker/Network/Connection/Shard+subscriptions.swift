@@ -224,9 +224,7 @@ extension Shard {
     /// Stops sending retained messages for the subscriptions that have ended. [MQTT-3.10.4-2]
     func forgetRetained(_ change: SubscriptionChange, of session: Session) {
         guard !session.state.retained.isEmpty else { return }
-        var unwanted: Set<[UInt8]> = []
-        for case .unsubscribe(let filter, _) in change.operations { unwanted.insert(filter) }
-        session.state.retained.removeAll { unwanted.contains($0.filter) }
+        for case .unsubscribe(let filter, _) in change.operations { session.state.retained.remove(filter: filter) }
     }
 
     /// Applies route changes of a session if nothing must be waited for. If it returns false, `apply` must follow.

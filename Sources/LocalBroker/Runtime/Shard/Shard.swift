@@ -55,6 +55,7 @@ final class Shard {
     var connections: [UInt64: Connection] = [:]
     let sessions = SessionTable()
     let flushes = FlushQueue()
+    let replayTurns: ReplayTurns = ReplayTurns()
     let buffers: BufferPool
     /// The number of subscription changes whose acknowledgements wait for the routing table.
     var awaitedRouteChanges = 0

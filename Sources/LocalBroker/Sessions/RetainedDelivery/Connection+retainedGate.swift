@@ -35,15 +35,13 @@ extension Connection {
         guard !session.isBridge else { return nil }
         guard !change.retained.isEmpty, change.wantsStatus || !self.shard.shared.retained.isEmpty else { return nil }
         let routes: RouteVisibility = RouteVisibility()
-        self.requireGate(for: session).pending.append(RetainedGate.Pending(change: change, routes: routes))
+        self.requireGate(for: session).add(RetainedGate.Pending(change: change, routes: routes))
         return routes
     }
 
     func endPending(_ change: SubscriptionChange, of session: Session) {
-        guard let gate = self.retainedGate, let index = gate.pending.firstIndex(where: { $0.change === change }) else {
-            return
-        }
-        if gate.pending.remove(at: index).pausesQueue, !gate.pausesQueue { session.window = self.connect.window }
+        guard let gate = self.retainedGate, let pending = gate.remove(change) else { return }
+        if pending.pausesQueue, !gate.pausesQueue { session.window = self.connect.window }
     }
 
     /// Queues the retained messages that must precede a live message that is about to be queued.
@@ -51,16 +49,15 @@ extension Connection {
         self.shard.queueRetained(for: session)
         guard let gate = self.retainedGate else { return }
         // Reading the store before publishers see the routes could miss an update.
-        for index in gate.pending.indices
-        where gate.pending[index].routes.isPublished && gate.pending[index].matches(message) {
-            let change: SubscriptionChange = gate.pending[index].change
+        for pending in gate.pending where pending.routes.isPublished && pending.matches(message) {
+            let change: SubscriptionChange = pending.change
             let waiting: Int = session.state.queue.waitingCount
             self.shard.expectRetained(change, of: session)
             change.retained.removeAll()
             self.shard.queueRetained(for: session)
             guard session.state.queue.waitingCount > waiting || !session.state.retained.isEmpty else { continue }
             // Some clients install their message handler only when SUBACK arrives.
-            gate.pending[index].pausesQueue = true
+            gate.pauseQueue(for: pending)
             session.window = 0
         }
     }
@@ -81,9 +78,7 @@ extension Connection {
         _ context: inout PublishContext
     ) -> Bool {
         guard let gate = self.retainedGate, !gate.hasOverflowed else { return false }
-        for index in gate.pending.indices where !gate.pending[index].holdsMessages {
-            if gate.pending[index].matches(message) { gate.pending[index].holdsMessages = true }
-        }
+        gate.awaitSubAck(for: message)
         guard !gate.isEmpty || self.isClosed(gate, session) else { return false }
         let countMax: Int = self.shard.configuration.maximumQueuedMessages
         let bytesMax: Int = self.shard.limits.queuedBytesMax

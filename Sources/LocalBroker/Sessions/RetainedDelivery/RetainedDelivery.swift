@@ -4,9 +4,6 @@ import Protocol
 struct RetainedDelivery: Sendable {
     /// How many messages one lookup returns at most.
     static let chunkCount = 64
-    /// The limit on lookups per tick. A filter may skip many messages without a match, and other clients must not wait
-    /// for that.
-    static let chunksPerTick = 16
 
     var filter: [UInt8]
     var options: SubscriptionOptions
@@ -21,6 +18,17 @@ struct RetainedDelivery: Sendable {
     var isOnlyImported: Bool = false
     /// The topics whose values a failover replay delivers instead. This set is not stored.
     var replayed: ReplayedValues = ReplayedValues()
+}
+
+extension RetainedChunk {
+    /// The work of finding and sending the chunk's messages, expressed in bytes. A chunk that is not the last may have
+    /// skipped many topics.
+    ///
+    /// - Parameter limit: the number of messages that was requested.
+    func work(limit: Int) -> Int {
+        let steps = self.next == nil ? self.entries.count + 1 : limit
+        return self.entries.reduce(steps * RetainedQueueBudget.stepBytes) { $0 + $1.recordCount }
+    }
 }
 
 extension Connection {
@@ -45,17 +53,24 @@ extension Connection {
         self.isReplaying = false
     }
 
+    /// Whether a replay may continue now. If not, `pump` is called in a later turn.
+    func takeReplayTurn() -> Bool {
+        if self.shard.replayTurns.hasTime { return true }
+        self.shard.replayTurns.wait(self.id, on: self.shard.eventLoop) { [weak self] in
+            self?.shard.beginTick()
+            self?.pump()
+        }
+        return false
+    }
+
     private func sendRetainedChunks(to session: Session) {
-        var chunks: Int = 0
         var context = PublishContext()
         while self.acceptsMessages, let replay = session.state.retained.first, self.linkHasRoom(for: session) {
-            guard chunks < RetainedDelivery.chunksPerTick else {
-                if !self.isDirty { self.shard.markDirty(self) }
+            guard session.state.queue.waitingCount < self.shard.retainedChunkCount, self.takeReplayTurn() else {
                 return
             }
-            chunks += 1
-            guard session.state.queue.waitingCount < self.shard.retainedChunkCount else { return }
             let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
+            self.shard.replayTurns.spend(chunk.work(limit: self.shard.retainedChunkCount))
             let identifier: UInt32 = replay.subscriptionIdentifier
             let next = self.shard.forEachMessage(in: chunk, of: replay, for: session, pacedBy: self) { message, qos in
                 guard qos != .atMostOnce else {
@@ -96,14 +111,10 @@ extension Shard {
     /// atomically with the queued messages.
     func advanceReplay(of session: Session, to cursor: RetainedCursor?) {
         guard let replay = session.state.retained.first else { return }
-        if let cursor {
-            session.state.retained[0].cursor = cursor
-        } else {
-            session.state.retained.removeFirst()
-        }
+        session.state.retained.advanceFirst(to: cursor)
         guard replay.isStored, let held = session.state.subscriptions[FilterKey(replay.filter)] else { return }
         // The client may have subscribed again meanwhile.
-        let next: RetainedDelivery? = session.state.retained.first { $0.filter == replay.filter }
+        let next: RetainedDelivery? = session.state.retained.first(for: replay.filter)
         self.storeSubscription(replay.filter, held, of: session, retainedFrom: next?.cursor)
     }
 

@@ -8,28 +8,37 @@ import Synchronization
 /// session's queue, which is stored and migrates: see `Shard.queueRetained`.
 final class RetainedGate {
     /// Subscriptions that may match live messages already, although SUBACK is still waiting for storage or peers.
-    struct Pending {
+    final class Pending {
         let change: SubscriptionChange
         let routes: RouteVisibility
         /// A live message for one of the subscriptions is being held.
-        var holdsMessages: Bool = false
+        fileprivate(set) var holdsMessages: Bool = false
         /// The subscriptions' retained messages have been queued, so the queue must wait for SUBACK.
-        var pausesQueue: Bool = false
+        fileprivate(set) var pausesQueue: Bool = false
+        /// The filters that have retained messages to send. Most subscriptions are acknowledged before this is needed.
+        private lazy var filters: FilterList = FilterList(
+            self.change.retained.compactMap { index in
+                if case .subscribe(let filter, _) = self.change.operations[index] { filter } else { nil }
+            }
+        )
+
+        init(change: SubscriptionChange, routes: RouteVisibility) {
+            self.change = change
+            self.routes = routes
+        }
 
         func matches(_ message: MessageView) -> Bool {
-            for index in self.change.retained {
-                guard case .subscribe(let filter, _) = self.change.operations[index] else { continue }
-                // The matcher compares bytes in place and keeps no pointer.
-                if filter.withUnsafeBytes({ TopicFilter.matches(filter: $0, topic: message.topic) }) { return true }
-            }
-            return false
+            !self.change.retained.isEmpty && self.filters.match(message.topic)
         }
     }
 
     /// Estimated memory for an element of `firstUpdates`, without its topic.
     private static let updateBytes: Int = 64
 
-    var pending: [Pending] = []
+    private(set) var pending: CircularBuffer<Pending> = CircularBuffer(initialCapacity: 2)
+    /// How many elements of `pending` pause the queue, and how many hold messages.
+    private var pausingCount: Int = 0
+    private var holdingCount: Int = 0
     /// The value of `ReceiverProgress.messages` by which all queued retained messages have been sent.
     var opensAt: UInt64 = 0
     /// The gate is full, so for the rest of the replay live messages pass instead of being dropped.
@@ -46,8 +55,31 @@ final class RetainedGate {
     private var firstUpdates: [[UInt8]: Int] = [:]
 
     var isEmpty: Bool { self.byteCount == 0 }
-    var pausesQueue: Bool { self.pending.contains { $0.pausesQueue } }
-    var awaitsSubAck: Bool { self.pending.contains { $0.holdsMessages } }
+    var pausesQueue: Bool { self.pausingCount > 0 }
+    var awaitsSubAck: Bool { self.holdingCount > 0 }
+
+    func add(_ pending: Pending) { self.pending.append(pending) }
+
+    /// Removes subscriptions whose SUBACK is being sent. They are normally the oldest ones.
+    func remove(_ change: SubscriptionChange) -> Pending? {
+        guard let index = self.pending.firstIndex(where: { $0.change === change }) else { return nil }
+        let removed = self.pending.remove(at: index)
+        if removed.pausesQueue { self.pausingCount -= 1 }
+        if removed.holdsMessages { self.holdingCount -= 1 }
+        return removed
+    }
+
+    func pauseQueue(for pending: Pending) {
+        if !exchange(&pending.pausesQueue, with: true) { self.pausingCount += 1 }
+    }
+
+    /// Keeps the gate closed until the pending subscriptions that match the message have been acknowledged.
+    func awaitSubAck(for message: MessageView) {
+        for pending in self.pending where !pending.holdsMessages && pending.matches(message) {
+            pending.holdsMessages = true
+            self.holdingCount += 1
+        }
+    }
 
     /// Whether the held messages call for backpressure.
     func slowsPublishers(_ progress: ReceiverProgress, countMax: Int, bytesMax: Int, now: NIODeadline) -> Bool {

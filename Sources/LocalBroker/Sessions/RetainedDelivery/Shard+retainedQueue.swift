@@ -16,6 +16,9 @@ struct RetainedQueueBudget {
     private static let bytesPerSecond: Int = 64 * 1024 * 1024
     /// The work for one message or lookup, expressed in bytes.
     static let stepBytes: Int = 256
+    /// A lookup also costs a byte for each of the session's remaining filters, up to this limit. A session with very
+    /// many filters therefore uses up the budget before it stalls the loop.
+    static let filterBytesMax: Int = 4_096
 
     private var remaining: Int = 0
     private var renewal: NIODeadline = .distantPast
@@ -45,11 +48,8 @@ extension Shard {
         while let replay = session.state.retained.first, self.limits.retainedQueueBudget.isAvailable(at: self.now) {
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             let bytes: Int = chunk.entries.reduce(0) { $0 + $1.recordCount }
-            let steps: Int = chunk.next == nil ? chunk.entries.count + 1 : self.retainedChunkCount
-            // `advanceReplay` takes time in proportion to the number of filters.
-            self.limits.retainedQueueBudget.spend(
-                bytes + steps * RetainedQueueBudget.stepBytes + session.state.retained.count
-            )
+            let filterWork = min(session.state.retained.count, RetainedQueueBudget.filterBytesMax)
+            self.limits.retainedQueueBudget.spend(chunk.work(limit: self.retainedChunkCount) + filterWork)
             guard self.takeCredit(count: chunk.entries.count, bytes: bytes, for: session) else { break }
             self.forEachMessage(in: chunk, of: replay, for: session) { message, qos in
                 messages.append(message, qos: qos, retain: true, subscriptionIdentifier: replay.subscriptionIdentifier)

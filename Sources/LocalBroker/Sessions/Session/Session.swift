@@ -12,7 +12,7 @@ struct HeldSubscription: Sendable, Equatable {
 struct SessionState: Sendable {
     var queue = SessionQueue()
     /// Retained messages still to be sent for new subscriptions.
-    var retained: [RetainedDelivery] = []
+    var retained: RetainedDeliveries = RetainedDeliveries()
     var retainedCredit: RetainedCredit = RetainedCredit()
     /// The user that the session belongs to. No other user can resume it.
     var userName: UserName?
