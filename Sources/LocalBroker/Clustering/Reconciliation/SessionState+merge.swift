@@ -70,11 +70,14 @@ extension SessionState {
     var settledFilters: Set<FilterKey> { Set(self.subscriptions.keys).union(self.ledger?.unsubscribed ?? []) }
 
     private mutating func addSubscriptions(of other: SessionState) {
+        for delivery in other.retained {
+            let filter = FilterKey(delivery.filter)
+            if self.subscriptions[filter] == nil, other.subscriptions[filter] != nil { self.retained.append(delivery) }
+        }
         for (filter, held) in other.subscriptions where self.subscriptions[filter] == nil {
             self.subscriptions[filter] = held
             self.subscriptionStarts.add(filter, of: other.subscriptionStarts)
             self.filterBytes += filter.bytes.count
-            self.retained += other.retained.filter { $0.filter == filter.bytes }
         }
     }
 }
