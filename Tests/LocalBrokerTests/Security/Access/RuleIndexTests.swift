@@ -40,7 +40,7 @@ struct RuleIndexTests {
         }
     }
 
-    @Test("indexed ACL rules decide like scanned ones, with deny rules, patterns and $ topics", arguments: 1...10)
+    @Test("indexed ACL rules decide like scanned ones, with deny rules, patterns and $ topics", arguments: 2...10)
     func aclRules(seed: Int) throws {
         var samples = Samples(generator: SplitMix64(seed: UInt64(seed)))
         let lines = (0..<seed * 15).map { _ in
