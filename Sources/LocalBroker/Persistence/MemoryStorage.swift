@@ -33,6 +33,14 @@ public final class MemoryStorage: Storage {
         self.tables.withLock { $0.read(table, after: key, limit: limit) }
     }
 
+    /// Like `read`, but stops at the end of the session.
+    func readDeliveries(of session: UInt64, after message: UInt64, limit: Int) -> [StoredValue] {
+        self.tables.withLock { tables in
+            tables.deliveries.values(after: SessionPlace(session, message), limit) { $0.session == session }
+                .map { .delivery($0) }
+        }
+    }
+
     public func messages(_ numbers: [UInt64]) async throws -> [Stored.Message] {
         self.tables.withLock { tables in numbers.compactMap { tables.messages.value(at: $0) } }
     }
@@ -46,7 +54,7 @@ private struct MemoryTables: Sendable {
     private var sessions = SortedList<Stored.Session>()
     private var subscriptions = SortedList<Stored.Subscription>()
     private(set) var messages = SortedList<Stored.Message>()
-    private var deliveries = SortedList<Stored.Delivery>()
+    private(set) var deliveries = SortedList<Stored.Delivery>()
     private var receipts = SortedList<Stored.Receipt>()
     private var wills = SortedList<Stored.Will>()
     private var retained = SortedList<Stored.Retained>()

@@ -32,11 +32,15 @@ extension SortedList where Element: SortedValue {
         if isFound { self.remove(at: position) }
     }
 
-    /// Up to `limit` values after a key, in order.
-    func values(after place: Element.Place? = nil, _ limit: Int) -> [Element] {
+    /// Up to `limit` values after a key, in order. They end before the first one that fails `isIncluded`.
+    func values(
+        after place: Element.Place? = nil,
+        _ limit: Int,
+        while isIncluded: (Element) -> Bool = { _ in true }
+    ) -> [Element] {
         var position = self.lowerBound { value in place.map { value.place <= $0 } ?? false }
         var values: [Element] = []
-        while values.count < limit, let value = self[position] {
+        while values.count < limit, let value = self[position], isIncluded(value) {
             values.append(value)
             position = self.position(after: position)
         }

@@ -95,7 +95,7 @@ struct StorageReader {
     }
 
     private func messageNumbers(of session: UInt64, after: UInt64, limit: Int) async throws -> [UInt64] {
-        // Prefer SQLite's `tail` query, which stops at the end of the session, unlike a general read.
+        // Prefer SQLite's `tail` query, which is faster than reading the rows.
         if let database = self.storage as? SQLiteStorage {
             return try await database.tail(of: session, after: after, limit: limit).messages
         }

@@ -36,11 +36,15 @@ extension Storage {
 
     /// A session's deliveries after a message, in order.
     func deliveries(of session: UInt64, after message: UInt64, limit: Int) async throws -> [Stored.Delivery] {
-        let values = try await self.read(
-            .deliveries,
-            after: .delivery(session: session, message: message),
-            limit: limit
-        )
+        // A general read continues with the following sessions, so even a short queue costs a full page.
+        let values: [StoredValue] =
+            if let database = self as? SQLiteStorage {
+                try await database.readDeliveries(of: session, after: message, limit: limit)
+            } else if let memory = self as? MemoryStorage {
+                memory.readDeliveries(of: session, after: message, limit: limit)
+            } else {
+                try await self.read(.deliveries, after: .delivery(session: session, message: message), limit: limit)
+            }
         return values.compactMap { value in
             guard case .delivery(let delivery) = value, delivery.session == session else { return nil }
             return delivery

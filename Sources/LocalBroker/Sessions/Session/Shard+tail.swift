@@ -109,7 +109,7 @@ extension Shard {
         let mailbox = self.shared.mailboxes[self.index]
         let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
         let bytesMax: Int = bridge?.pageBytes ?? (session.connection == nil ? memory / 2 : memory * Self.pageFactor)
-        let countMax = bytesMax / (tail.bytes / tail.count + SessionQueue.entryBytes) + 1
+        let countMax = tail.messageCount(filling: bytesMax)
         self.read(
             TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax) { page in
                 mailbox.post(
@@ -154,12 +154,13 @@ extension Shard {
         guard session.state.queue.tail.count > 0 else { return done() }
         let mailbox = self.shared.mailboxes[self.index]
         let bound = NIOLoopBound((session: session, cutover: session.cutover, done: done), eventLoop: self.eventLoop)
+        let bytesMax: Int = 1 << 20
         self.read(
             TailRead(
                 session: session.state.storedNumber,
                 after: session.state.queue.tail.after,
-                countMax: 1000,
-                bytesMax: 1 << 20,
+                countMax: min(1000, session.state.queue.tail.messageCount(filling: bytesMax)),
+                bytesMax: bytesMax,
                 includesPostponed: true
             ) { page in
                 mailbox.post(
@@ -229,5 +230,12 @@ extension Shard {
             session.state.queue.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
             self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
         }
+    }
+}
+
+extension SessionQueue.Tail {
+    /// How many messages of the average size fill a page. The tail must not be empty.
+    fileprivate func messageCount(filling bytes: Int) -> Int {
+        bytes / (self.bytes / self.count + SessionQueue.entryBytes) + 1
     }
 }

@@ -35,6 +35,21 @@ extension ChangeLog {
         return stored + logged
     }
 
+    /// A session's deliveries after a message. No rows of other sessions are read.
+    mutating func deliveries(
+        of session: UInt64,
+        after message: UInt64,
+        limit: Int,
+        _ database: Database
+    ) throws -> [StoredValue] {
+        self.policy.onScanned(keys: self.overlay.count(in: .deliveries))
+        guard self.overlay.affectsDeliveries(of: session) else {
+            let start: StorageKey = .delivery(session: session, message: message)
+            return try SQLiteRows.deliveriesOfSession(after: start, limit: limit, database)
+        }
+        return try self.changedDeliveries(of: session, after: message, limit: limit, database)
+    }
+
     mutating func tail(
         of session: UInt64,
         after message: UInt64,
@@ -46,10 +61,7 @@ extension ChangeLog {
         guard self.overlay.affectsDeliveries(of: session) else {
             return try SQLiteRows.tail(of: session, after: message, limit: limit, verifies: verifies, database)
         }
-        let start: StorageKey = .delivery(session: session, message: message)
-        let page: [StoredValue] = try self.overlay.read(.deliveries, after: start, limit: limit, session: session) {
-            try SQLiteRows.deliveriesOfSession(after: $0 ?? start, limit: $1, database)
-        }
+        let page: [StoredValue] = try self.changedDeliveries(of: session, after: message, limit: limit, database)
         var tail: TailSummary = TailSummary()
         for case .delivery(let delivery) in page {
             tail.messages.append(delivery.message)
@@ -58,5 +70,18 @@ extension ChangeLog {
             if delivery.isReceived { tail.receivedThrough = delivery.message }
         }
         return tail
+    }
+
+    /// The deliveries of a session that has changes in the overlay.
+    private func changedDeliveries(
+        of session: UInt64,
+        after message: UInt64,
+        limit: Int,
+        _ database: Database
+    ) throws -> [StoredValue] {
+        let start: StorageKey = .delivery(session: session, message: message)
+        return try self.overlay.read(.deliveries, after: start, limit: limit, session: session) {
+            try SQLiteRows.deliveriesOfSession(after: $0 ?? start, limit: $1, database)
+        }
     }
 }

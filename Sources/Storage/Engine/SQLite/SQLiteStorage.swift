@@ -381,6 +381,13 @@ public final class SQLiteStorage: Storage {
         }
     }
 
+    /// Like `read`, but stops at the end of the session.
+    package func readDeliveries(of session: UInt64, after message: UInt64, limit: Int) async throws -> [StoredValue] {
+        try await self.reading { changeLog, database in
+            try changeLog.deliveries(of: session, after: message, limit: limit, database)
+        }
+    }
+
     /// - Parameter verifies: false if the deliveries will be read before anything is sent or deleted because of them.
     package func tail(
         of session: UInt64,
