@@ -10,6 +10,8 @@ extension BrokerStorage {
     static let loadedCountMax = 20_000
     private static let loadedBytesMax: Int = 4 << 20
     private static let mergeSecondsMax: UInt32 = 60
+    /// How many sessions are passed to a shard at a time.
+    private static let installedCountMax: Int = 256
 
     /// A session that is being loaded. This is a class because a large dictionary value would be copied on each change.
     private final class Loading {
@@ -140,16 +142,18 @@ extension BrokerStorage {
             outbox.add(loading.session.state)
             sessions[number] = nil
         }
-        var parts = [[(LoadedSession, SessionShardMap.Location)]](repeating: [], count: shards.count)
-        for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
+        let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
+        var parts = [[(Loading, SessionShardMap.Location)]](repeating: [], count: shards.count)
         shared.directory.reserveCapacity(sessions.count)
         var residualQueues: [[LoadedSession]] = Array(repeating: [], count: shards.count)
         // If a client has two sessions, the later one wins: the end of the earlier one was not stored in time. Residual
         // queues come last, and add their messages to the session that has won.
-        let ordered: [(key: UInt64, value: Loading)] = sessions.sorted { $0.key > $1.key }
-        for (number, loading) in ordered.filter({ !$0.value.isResidualQueue })
-            + ordered.filter({ $0.value.isResidualQueue })
+        let ordered: [UInt64] = sessions.keys.sorted(by: >)
+        for number in ordered.filter({ sessions[$0]?.isResidualQueue == false })
+            + ordered.filter({ sessions[$0]?.isResidualQueue == true })
         {
+            // From here on, only `parts` refers to the session, so that `install` can free it.
+            guard let loading: Loading = sessions.removeValue(forKey: number) else { continue }
             var session = loading.session
             let existing: SessionShardMap.Location? = shared.directory.location(of: session.clientID)
             if loading.isResidualQueue { Self.noteResidualQueue(session, shared) }
@@ -189,7 +193,8 @@ extension BrokerStorage {
                     for change in stored.changes { self.submit(change) }
                 }
                 session.state.owedReleases = releases.take(session: number)
-                parts[shard].append((session, claim.location))
+                loading.session = session
+                parts[shard].append((loading, claim.location))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
                     marks.removeValue(forKey: mark.name) != mark.value
                 {
@@ -209,18 +214,13 @@ extension BrokerStorage {
         for name in histories.unusedNames + fingerprints.unusedNames { self.submit(.delete(.setting(name))) }
         for name in releases.unusedNames { self.submit(.delete(.setting(name))) }
         for name in marks.keys { self.submit(.delete(.setting(name))) }
-        let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
-        for (shard, part) in zip(shards, parts) {
-            let operations = try await shard.eventLoop.submit {
-                shard.value.beginTick()
+        for (index, shard) in shards.enumerated() {
+            try await shard.eventLoop.submit { [count = parts[index].count] in
                 shard.value.continueMessages(from: last)
                 shard.value.delivery.groupsServedBefore = servedGroups
-                shard.value.sessions.reserveCapacity(part.count)
-                return part.flatMap { shard.value.adopt($0.0, location: $0.1) }
+                shard.value.sessions.reserveCapacity(count)
             }.get()
-            await withCheckedContinuation { continuation in
-                shared.routes.apply(operations, published: { continuation.resume() })
-            }
+            try await Self.install(&parts[index], in: shard, shared)
         }
         let lacksWills: Bool = lastWill == 0
         shared.wills.awaitsRoutes.store(true, ordering: .relaxed)
@@ -244,6 +244,29 @@ extension BrokerStorage {
         shared.downtime.begin(self.downtime, lastMessage: last)
         self.noteUse()
         return adoptedCount
+    }
+
+    /// Moves sessions to their shard, and waits until their routes are in effect.
+    ///
+    /// They move a few at a time, and each loaded form is freed as it goes. Otherwise all sessions would be in memory
+    /// twice, and the shard's event loop would be blocked until the last one is installed.
+    private static func install(
+        _ sessions: inout [(Loading, SessionShardMap.Location)],
+        in shard: NIOLoopBound<Shard>,
+        _ shared: BrokerShared
+    ) async throws {
+        sessions.reverse()
+        while !sessions.isEmpty {
+            let part = sessions.suffix(Self.installedCountMax).reversed().map { ($0.0.session, $0.1) }
+            sessions.removeLast(part.count)
+            let operations: [RouteOperation] = try await shard.eventLoop.submit {
+                shard.value.beginTick()
+                return part.flatMap { shard.value.adopt($0.0, location: $0.1) }
+            }.get()
+            await withCheckedContinuation { continuation in
+                shared.routes.apply(operations, published: { continuation.resume() })
+            }
+        }
     }
 
     /// Turns the expired session of a share group's member into `OrphanedJobs`.
