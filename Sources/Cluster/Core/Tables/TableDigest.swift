@@ -1,3 +1,5 @@
+import Support
+
 /// The digest of a table of subscriptions: the XOR of one 64-bit hash for each entry. A change can thus update the
 /// digest incrementally, and the order of entries does not matter.
 ///
@@ -59,6 +61,7 @@ struct TableEntries: Equatable, Sendable {
             self.digest ^= Self.hash(change.filter, value)
         } else {
             old = self.values.removeValue(forKey: change.filter)
+            self.values.shrinkIfSparse()
         }
         if let old { self.digest ^= Self.hash(change.filter, old) }
     }

@@ -39,6 +39,7 @@ extension PromotionShell {
             do {
                 if failures > 0 { try await replica.reopen() }
                 let promotedReplica = try await factory.make(replica, willsHeldSeconds: held)
+                replica.discardFreedIdentifiers()
                 bound.eventLoop.execute { [replica] in
                     bound.value.promoted[primary]?.replica = replica
                     bound.value.onPromoted(promotedReplica)

@@ -10,7 +10,7 @@ extension ClusterService {
     private static let stallMax = TimeAmount.seconds(2)
     /// The maximum number of times that a session is offered while no other session migrates. Offers are repeated
     /// because a busy node may miss the deadline for its claim.
-    private static let offersMax = 3
+    private static let offersMax: UInt8 = 3
 
     /// Tells the peers of sessions that were created without a claim, so that the peers look for those sessions here.
     package func announce(_ sessions: [HeldSession]) {
@@ -43,14 +43,16 @@ extension ClusterService {
         // and one in its replica.
         self.loop.execute { self.state.value.failover.onDisturbance() }
         let end = self.broker.linkLoop.now + timeout
-        var offers = [OfferedSession: Int](minimumCapacity: self.broker.sessionCount)
+        // How often each session has been offered. The key is its hash, which takes a fraction of the memory.
+        var offers = [Int: UInt8](minimumCapacity: self.broker.sessionCount)
         var count = self.broker.sessionCount
         var changedAt = self.broker.linkLoop.now
         while self.broker.sessionCount > 0, !Task.isCancelled {
             if self.broker.linkLoop.now >= end, await self.transferTimeLeft() == nil { break }
-            let sessions = await self.broker.offlineSessions().filter { offers[$0, default: 0] < Self.offersMax }
+            var sessions: [OfferedSession] = await self.broker.offlineSessions()
+            sessions.removeAll { offers[$0.hashValue, default: 0] >= Self.offersMax }
             if !sessions.isEmpty {
-                for session in sessions { offers[session, default: 0] += 1 }
+                for session in sessions { offers[session.hashValue, default: 0] += 1 }
                 await self.offer(sessions, to: peers, until: end)
                 changedAt = self.broker.linkLoop.now
             } else {

@@ -12,9 +12,13 @@ extension SessionMigration {
         }
     }
 
+    /// In the order of their slots, which for loaded sessions is also their order in memory and in storage. Handing
+    /// them over in this order frees whole pages of both.
     var offlineSessions: [OfferedSession] {
-        self.shard.sessions.values.compactMap { session in
-            guard session.phase == .present, session.connection == nil else { return nil }
+        self.shard.sessions.slots.compactMap { session in
+            guard let session, session.phase == .present, session.connection == nil,
+                self.shard.sessions[session.clientID] === session
+            else { return nil }
             return OfferedSession(
                 clientID: session.clientID.text,
                 userName: session.state.userName?.text,

@@ -1,3 +1,4 @@
+import Support
 import Synchronization
 
 /// Maps each client ID to the shard that has its session. Used by CONNECT and when a session ends, never for a message.
@@ -114,6 +115,7 @@ final class SessionShardMap: Sendable {
     func release(_ clientID: ClientID, location: Location) {
         self.state.withLock { state in
             if state.entries[clientID]?.location == location { state.entries[clientID] = nil }
+            state.entries.shrinkIfSparse()
         }
     }
 

@@ -1,3 +1,5 @@
+import Support
+
 /// The sessions of one shard, by client ID and by slot. Routes refer to a session by its slot.
 ///
 /// Owned by the shard's event loop.
@@ -55,6 +57,7 @@ final class SessionTable {
     func hide(_ session: Session) {
         self.superseded[session.location.token] = nil
         if self.byClient[session.clientID] === session { self.byClient[session.clientID] = nil }
+        self.byClient.shrinkIfSparse()
         for shardTransfer in exchange(&session.heldShardTransfers, with: []) { shardTransfer.reply(nil) }
     }
 

@@ -207,6 +207,11 @@ struct StoredReplica: Sendable {
         }
     }
 
+    /// Frees the record of freed identifiers, which has an entry for each session, once a promoted replica has its own.
+    mutating func discardFreedIdentifiers() {
+        self.freed = FreedIdentifiers(after: .max)
+    }
+
     /// Reads the same key range from the replica, and compares the keys.
     func difference(from page: ReplicaComparison) async throws -> ReplicaComparison.Difference? {
         var found: [StorageKey] = []
