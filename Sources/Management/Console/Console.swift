@@ -483,7 +483,8 @@ public final class Console: Service {
             }
             // Collecting the status fails only if the broker has stopped.
             guard let status = try? await node.statusCollector.respond() else { return ["draining"] }
-            return obstacles + Readiness.findings(status).filter { $0 != .takesNoClients }.map(\.rawValue)
+            let findings: [String] = Readiness.findings(status).filter { $0 != .takesNoClients }.map(\.rawValue)
+            return obstacles + findings.filter { !obstacles.contains($0) }
         }
     }
 

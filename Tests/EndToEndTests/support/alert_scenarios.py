@@ -250,6 +250,19 @@ def low_memory(cluster: Any, _directory: Path) -> Iterator[Expected]:
     yield Expected(node, "memory_pressure", "critical", "refuses new clients")
 
 
+def session_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:
+    node = cluster.node(ports=FREE, flags=["--max-sessions", "1"])
+    leave_session(node)
+    yield Expected(node, "session_limit", "critical", "new sessions end when their clients disconnect")
+
+
+def retained_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:
+    node = cluster.node(ports=FREE, flags=["--max-retained-messages", "1"])
+    with Client(node) as client:
+        client.publish("plant/state", "on", qos=1, retain=True)
+    yield Expected(node, "retained_limit", "critical", "messages for new topics are not retained")
+
+
 def connection_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=["--max-connections", "1"])
     with Client(node) as client:
@@ -356,6 +369,8 @@ SLOW = [
     low_disk,
     full_disk,
     corrupt_database,
+    session_limit,
+    retained_limit,
     connection_limit,
     bridge_subscription_refused,
     bridge_queue_full,

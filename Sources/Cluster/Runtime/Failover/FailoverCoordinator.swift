@@ -201,6 +201,7 @@ final class FailoverCoordinator {
         self.volumes.update()
         self.members.onHeartbeat()
         self.hostedReplicas?.onHeartbeat()
+        self.broker?.setAdoptableSessions(self.hostedReplicas?.adoptableSessions ?? 0)
         self.backlogs.onHeartbeat()
         self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {

@@ -64,8 +64,8 @@ extension Connection {
             eventLoop: self.shard.eventLoop
         )
         let (shared, mailbox) = (self.shard.shared, self.shard.shared.mailboxes[self.shard.index])
-        // The mark can change while the node runs.
-        progress.replay.fitBudget(toMark: shared.memoryMarkBytes.load(ordering: .relaxed))
+        // The mark and the stored data change while the node runs.
+        progress.replay.fitBudget(to: shared.replayBytes)
         let query = ReplayQuery(
             subscriptions: round.pending ?? [],
             isOnlyAtMostOnce: round.isResumed,

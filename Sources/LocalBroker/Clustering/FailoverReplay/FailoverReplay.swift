@@ -79,10 +79,10 @@ package final class FailoverReplay: Sendable {
         return self.buffer.withLock { $0 }
     }
 
-    /// Gives the replays a third of the memory high-water mark. Without a mark, they get enough for the buffers of
-    /// several nodes.
-    func fitBudget(toMark markBytes: Int) {
-        self.budget.limit = markBytes > 0 ? markBytes / 3 : max(128 << 20, 8 * self.bytesMax)
+    /// Gives the replays their part of the `MemoryBudget`. Without a memory high-water mark, they get enough for the
+    /// buffers of several nodes.
+    func fitBudget(to bytes: Int?) {
+        self.budget.limit = bytes ?? max(128 << 20, 8 * self.bytesMax)
     }
 
     func append(page: [UInt8], at time: UInt64) {

@@ -1,29 +1,94 @@
-/// The shares of the memory high-water mark that stored data may use, so that it never causes clients to be refused.
+/// Divides the memory high-water mark, so that with default settings no client can keep others out or make a failover
+/// impossible.
+///
+/// Stored data is never discarded to make room, so it must stop growing before `MemoryGovernor` acts, at 7/8 of the
+/// mark. The memory between the empty node and that point is *usable*. The mark is divided as follows:
+///
+/// | part | size | beyond it |
+/// |---|---|---|
+/// | The empty node | `emptyNodeBytes` | |
+/// | Sessions and retained messages | 5/6 of the usable memory | See below. |
+/// | Connections and their queues | 1/6 of the usable memory | `MemoryGovernor` sheds backlogs, then refuses clients. |
+/// | Unfinished large packets | 1/16 of the mark | Their senders wait. |
+/// | Held redirections | 1/32 of the mark | Their senders wait. |
+/// | Failover replay | 1/32 of the mark, and what stored data leaves free | Clients get only the newest messages. |
+///
+/// The queues of offline sessions have no part of their own. They are on disk, and the governor drops their copies in
+/// memory as soon as it acts.
+///
+/// Sessions and retained messages have separate parts, so that a program that fills one does not affect the other.
+/// Every node has all retained messages, so a failover adds none. It does add sessions, so a node counts those that it
+/// would adopt together with its own.
+///
+/// The budget limits only what clients add: a further session ends with its connection, and a retained message for a
+/// further topic is refused. It never applies to loading, replication, migration or adoption, so data that exceeds it
+/// stays complete. A setting with a value other than its default replaces its part of the budget.
+///
+/// The sizes of a session and of a retained message are estimates. If sessions are much larger, the governor refuses
+/// new ones before it refuses other clients.
 struct MemoryBudget: Sendable {
+    /// The resident memory of a node without clients or data, most of which is its code.
+    private static let emptyNodeBytes: Int = 52 << 20
+    /// The memory of an offline session with one subscription.
+    private static let sessionBytes: Int = 1536
+    /// On a small host, sessions get more than half of the memory for stored data, until this many fit.
+    private static let preferredSessionCount: Int = 60_000
+    /// The default of `BrokerConfiguration.maximumSessions`.
+    static let sessionCountMax: Int = 1_000_000
     /// The memory that a retained message uses in addition to its topic and record.
     private static let retainedOverheadBytes: Int = 150
 
     /// 0 if there is no mark.
     let markBytes: Int
 
-    /// The memory for all large packets that have not yet arrived completely.
-    var receiveBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 8 }
+    // MARK: Stored data
 
-    /// The memory for all messages that are held until it is known where their sessions are.
-    var redirectionBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 16 }
-
-    /// The memory for each offline session's queue. Buffers can be twice as large as their contents.
-    func queueBytes(sessions: Int) -> Int {
-        self.markBytes == 0 ? .max : self.markBytes / 8 / max(1, sessions)
+    /// The memory for sessions and retained messages. A mark that hardly exceeds the empty node still allows some.
+    private var storedBytes: Int {
+        max(self.markBytes / 8 * 7 - Self.emptyNodeBytes, self.markBytes / 4) / 6 * 5
     }
 
-    /// Lowers the retained limits to fit the mark, but only those that still have their default values.
+    /// How many sessions fit, including those that the node would adopt.
+    var sessionCount: Int {
+        guard self.markBytes > 0 else { return .max }
+        let all: Int = self.storedBytes / Self.sessionBytes
+        return min(max(all / 2, min(all / 5 * 4, Self.preferredSessionCount)), Self.sessionCountMax)
+    }
+
+    /// The limits of the retained store, with a budget for each setting that still has its default value.
+    ///
+    /// If only one of the two is configured, the other merely guards against an extreme, so that it does not defeat the
+    /// configured one.
     func retainedLimits(count: Int, bytes: Int) -> RetainedLimits {
         let standard = RetainedLimits()
         var limits = RetainedLimits(countMax: count, bytesMax: bytes)
         guard self.markBytes > 0 else { return limits }
-        if count == standard.countMax { limits.countMax = min(count, self.markBytes / 4 / Self.retainedOverheadBytes) }
-        if bytes == standard.bytesMax { limits.bytesMax = min(bytes, self.markBytes / 3) }
+        let isDefault: Bool = count == standard.countMax && bytes == standard.bytesMax
+        let share: Int = isDefault ? self.storedBytes - self.sessionCount * Self.sessionBytes : self.markBytes / 3 * 2
+        let fitting: Int = min(share / 2 / Self.retainedOverheadBytes, standard.countMax)
+        let rest: Int = share - fitting * Self.retainedOverheadBytes
+        if count == standard.countMax, fitting < count { limits.budgetCount = fitting }
+        if bytes == standard.bytesMax, rest < bytes { limits.budgetBytes = rest }
         return limits
+    }
+
+    // MARK: Temporary data
+
+    /// The memory for all large packets that have not yet arrived completely.
+    var receiveBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 16 }
+
+    /// The memory for all messages that are held until it is known where their sessions are.
+    var redirectionBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 32 }
+
+    /// The memory for all failover replays, given the data that is stored; nil if there is no mark.
+    func replayBytes(sessions: Int, retainedCount: Int, retainedBytes: Int) -> Int? {
+        guard self.markBytes > 0 else { return nil }
+        let used: Int = sessions * Self.sessionBytes + retainedCount * Self.retainedOverheadBytes + retainedBytes
+        return min(self.markBytes / 32 + max(self.storedBytes - used, 0), self.markBytes / 3)
+    }
+
+    /// The memory for each offline session's queue. Buffers can be twice as large as their contents.
+    func queueBytes(sessions: Int) -> Int {
+        self.markBytes == 0 ? .max : self.markBytes / 8 / max(1, sessions)
     }
 }

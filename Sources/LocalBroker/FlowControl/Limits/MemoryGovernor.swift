@@ -7,9 +7,11 @@ import NIOCore
 ///
 /// - Above 7/8 of the mark, the memory *level* rises quickly, with each sample that is no lower than the last. Each
 ///   level reduces the per-client queue limit by a sixth. Clients with the largest backlogs are thus affected first,
-///   and those that keep up are not affected.
+///   and those that keep up are not affected. New persistent sessions are refused, because their memory is not freed
+///   when their clients leave.
 /// - Below 3/4, the level falls slowly. Memory therefore settles in between instead of oscillating.
-/// - Above 15/16, new clients are refused until memory is below 7/8.
+/// - Above 15/16, new clients are refused until memory is below 29/32. Sessions can keep it at 7/8 for good, and the
+///   refusals must end even then.
 ///
 /// The type does no I/O and reads no clock.
 struct MemoryGovernor: Sendable {
@@ -36,6 +38,8 @@ struct MemoryGovernor: Sendable {
         var level: Int
         /// Whether to refuse new clients.
         var refuses: Bool
+        /// Whether to refuse clients that would create a persistent session.
+        var refusesSessions: Bool
         var change: Change
         /// Whether the allocator should return free memory: nothing else has helped, and much of the resident memory
         /// may be free. Allocations have to wait meanwhile.
@@ -54,6 +58,8 @@ struct MemoryGovernor: Sendable {
     private var sheddingBytes: Int { self.markBytes - self.markBytes / 8 }
     /// Above this, clients are refused.
     private var refusalBytes: Int { self.markBytes - self.markBytes / 16 }
+    /// Below this, clients are accepted again.
+    private var recoveryBytes: Int { self.markBytes - self.markBytes / 32 * 3 }
 
     init(markBytes: Int) {
         self.markBytes = markBytes
@@ -70,7 +76,7 @@ struct MemoryGovernor: Sendable {
         }
         if residentBytes > self.refusalBytes {
             self.refuses = true
-        } else if residentBytes < self.sheddingBytes {
+        } else if residentBytes < self.recoveryBytes {
             self.refuses = false
         }
         self.lastBytes = residentBytes
@@ -79,6 +85,7 @@ struct MemoryGovernor: Sendable {
         return Directive(
             level: self.level,
             refuses: self.refuses,
+            refusesSessions: residentBytes > self.sheddingBytes,
             change: before == 0 && self.level > 0 ? .entered : before > 0 && self.level == 0 ? .left : .none,
             trims: trims,
             nextSample: self.interval(residentBytes)

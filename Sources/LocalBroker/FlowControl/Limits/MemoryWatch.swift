@@ -34,6 +34,7 @@ final class MemoryWatch {
         let mark: Int = Self.markBytes(self.shared)
         if mark != self.governor.markBytes { self.governor = MemoryGovernor(markBytes: mark) }
         let directive = self.governor.onSample(residentBytes: resident, now: .now())
+        self.shared.refusesSessionsForMemory.store(directive.refusesSessions, ordering: .relaxed)
         if (directive.level, directive.refuses) != before {
             self.shared.refusesForMemory.store(directive.refuses, ordering: .relaxed)
             for mailbox in self.shared.mailboxes {

@@ -43,13 +43,20 @@ extension Shard {
 
     /// Above the session limit, makes a new session end with its connection instead of being persistent. This breaks no
     /// guarantee, whereas ending another client's session would.
+    ///
+    /// If memory is short below that limit, refuses the client instead, because the shortage may be over when it retries.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
-        guard !connection.isBridgeLink else { return }
-        guard request.expirySeconds > 0, self.shared.directory.count > self.configuration.maximumSessions
-        else { return }
-        request.expirySeconds = 0
-        connection.connect.grantedSessionExpiry = 0
-        self.note(.sessions, connection.metadata)
+        guard !connection.isBridgeLink, request.expirySeconds > 0 else { return }
+        // The count already includes the new session.
+        let sessions: LimitUsage = self.shared.sessionUsage(configuredLimit: self.configuration.maximumSessions)
+        if sessions.used > sessions.limit {
+            request.expirySeconds = 0
+            connection.connect.grantedSessionExpiry = 0
+            self.note(.sessions, connection.metadata)
+        } else if self.shared.refusesSessionsForMemory.load(ordering: .relaxed), connection.isOpen {
+            request.expirySeconds = 0
+            connection.refuse(.memory)
+        }
     }
 
     // MARK: Memory

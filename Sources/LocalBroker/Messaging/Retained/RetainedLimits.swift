@@ -1,10 +1,14 @@
 /// How much the retained store may hold, and how long it remembers cleared topics.
 package struct RetainedLimits: Sendable, Equatable {
-    /// The maximum number of messages. The same limit applies separately to tombstones, of which the oldest are
-    /// dropped.
+    /// The maximum number of messages.
     package var countMax: Int
     /// How many bytes the topics and records of all entries may have. Each entry takes about 150 bytes more.
     package var bytesMax: Int
+    /// The number of messages at which clients can add no further topic, because no more fit in memory. Messages that
+    /// are loaded or come from peers are exempt, because they have been accepted already.
+    var budgetCount: Int = .max
+    /// Like `budgetCount`, for the bytes.
+    var budgetBytes: Int = .max
     /// How long a tombstone is kept while no member is absent.
     package var tombstoneMilliseconds: UInt64
     /// The tombstone lifetime for expired messages. It can be short, because a message expires on all nodes at nearly
@@ -12,6 +16,12 @@ package struct RetainedLimits: Sendable, Equatable {
     package static let expiredTombstoneMilliseconds: UInt64 = 60_000
     /// How many tombstones are kept beyond their lifetime for absent members.
     static let dormantMax: Int = 100_000
+
+    /// How many messages clients may store. The same limit applies separately to tombstones, of which the oldest are
+    /// dropped.
+    var clientCountMax: Int { min(self.countMax, self.budgetCount) }
+    /// How many bytes clients may store.
+    var clientBytesMax: Int { min(self.bytesMax, self.budgetBytes) }
 
     package init(
         countMax: Int = 1_000_000,
@@ -38,7 +48,7 @@ package enum RetainedOutcome: Sendable, Equatable {
 
 /// Where a retained message comes from.
 package enum RetainedOrigin: Sendable {
-    /// A client of this node. The limits apply.
+    /// A client of this node. The limits and the budget apply.
     case client
     /// A peer that has already accepted the message. The limits are doubled, so that nodes converge even if they fill
     /// up at the same time.

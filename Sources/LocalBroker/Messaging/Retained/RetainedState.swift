@@ -27,6 +27,9 @@ struct RetainedState {
     /// Dormant tombstones, which are kept beyond their lifetime.
     private var dormant: Heap<RetainedDeadline> = Heap()
     private var dormantCount: Int = 0
+    private var dormantBytes: Int = 0
+    /// `budgetedBytes` when a topic last got its first message.
+    private var bytesAtLastNewTopic: Int = 0
     /// Whether tombstones become dormant instead of being removed.
     var keepsTombstones: Bool = false
     /// A limit has removed a tombstone that should have been kept.
@@ -44,6 +47,10 @@ struct RetainedState {
         self.limits = limits
         self.removals = notesRemovals ? [] : nil
     }
+
+    /// The bytes that count against the budget. Dormant tombstones do not, because they can stay for a long time and
+    /// must not displace messages.
+    var budgetedBytes: Int { self.bytes - self.dormantBytes }
 
     mutating func takeRemovals() -> [RetainedRemoval] {
         guard let removals = self.removals else { return [] }
@@ -140,6 +147,7 @@ struct RetainedState {
         } else {
             self.insert(new, at: position)
         }
+        if !new.isTombstone, old?.isTombstone ?? true { self.bytesAtLastNewTopic = self.budgetedBytes }
         return .stored
     }
 
@@ -178,7 +186,19 @@ struct RetainedState {
         if growth > 0, self.bytes + growth > Self.times(self.limits.bytesMax, factor) {
             return .bytesLimit
         }
-        return nil
+        return origin == .client ? self.budgetRefusal(isNew: isNew, growth: growth) : nil
+    }
+
+    /// The values of existing topics vary in size, and must stay current even if the store is full, or was loaded with
+    /// more than its budget. Together they may therefore grow by a further quarter of the budget.
+    private func budgetRefusal(isNew: Bool, growth: Int) -> RetainedOutcome? {
+        let budget: Int = self.limits.budgetBytes
+        let bytes: Int = self.budgetedBytes + growth
+        guard isNew else {
+            return growth > 0 && bytes - max(budget, self.bytesAtLastNewTopic) > budget / 4 ? .bytesLimit : nil
+        }
+        if self.count >= self.limits.budgetCount { return .countLimit }
+        return bytes > budget ? .bytesLimit : nil
     }
 
     private static func times(_ limit: Int, _ factor: Int) -> Int {
@@ -225,6 +245,7 @@ struct RetainedState {
         self.bytes += sign * entry.bytes
         if entry.isDormant {
             self.dormantCount += sign
+            self.dormantBytes += sign * entry.bytes
         } else if entry.isTombstone {
             self.tombstoneCount += sign
         } else {
@@ -243,7 +264,7 @@ struct RetainedState {
         } else if entry.isTombstone {
             let end = entry.expiryMilliseconds ?? .max
             self.tombstones.insert(RetainedDeadline(deadline: end, slot: slot, stamp: entry.stamp))
-            while self.tombstoneCount > self.limits.countMax, self.tombstones.count > 0 {
+            while self.tombstoneCount > self.limits.clientCountMax, self.tombstones.count > 0 {
                 self.forgetOldestTombstone()
             }
         } else if let expiry = entry.expiryMilliseconds {

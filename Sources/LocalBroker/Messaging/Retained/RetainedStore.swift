@@ -36,7 +36,11 @@ package final class RetainedStore: Sendable {
 
     /// Changes the limits. Lowering them does not remove any messages.
     func setLimits(_ limits: RetainedLimits) {
-        self.state.withLock { ($0.limits.countMax, $0.limits.bytesMax) = (limits.countMax, limits.bytesMax) }
+        self.state.withLock { state in
+            var limits: RetainedLimits = limits
+            limits.tombstoneMilliseconds = self.tombstoneMilliseconds
+            state.limits = limits
+        }
     }
 
     /// While `keeps` is true, tombstones outlast their lifetime, so that an absent member cannot restore deleted

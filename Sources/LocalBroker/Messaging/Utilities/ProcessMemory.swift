@@ -15,17 +15,26 @@ package enum ProcessMemory {
     }
 
     /// The most memory that the process can use: the lowest of its control groups' limits and the machine's memory.
+    ///
+    /// `memory.high` counts as a limit, because the kernel slows a process that exceeds it almost to a halt.
     static func limitBytes() -> Int? {
-        let own = Self.read("/proc/self/cgroup").map(Self.limitFiles(cgroups:)) ?? []
+        [Self.groupLimitBytes(read: Self.read), Self.machineBytes()].compactMap { $0 }.min()
+    }
+
+    /// The lowest memory limit of the process's control groups and their ancestors.
+    ///
+    /// - Parameter read: returns the contents of a file.
+    static func groupLimitBytes(read: (String) -> String?) -> Int? {
+        let own = read("/proc/self/cgroup").map(Self.limitFiles(cgroups:)) ?? []
         // In a container, the reported path may be the group's path on the host. The limit files are then at the root.
-        let files = own + ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-        let limits = files.compactMap { Self.read($0) }.compactMap(Self.limit(in:))
-        return (limits + [Self.machineBytes()].compactMap { $0 }).min()
+        let root = ["memory.max", "memory.high", "memory/memory.limit_in_bytes"].map { "/sys/fs/cgroup/" + $0 }
+        return (own + root).compactMap(read).compactMap(Self.limit(in:)).min()
     }
 
     /// The memory limit files of the groups in `/proc/self/cgroup` and of their ancestors.
     static func limitFiles(cgroups text: String) -> [String] {
         ControlGroups.files(cgroups: text, controller: "memory", first: "memory.limit_in_bytes", second: "memory.max")
+            .flatMap { $0.hasSuffix(".max") ? [$0, String($0.dropLast("max".count)) + "high"] : [$0] }
     }
 
     /// Parses a limit file. Returns nil for no limit, which older kernels write as a very large number.

@@ -114,8 +114,9 @@ public struct BrokerConfiguration: Sendable {
     public var rejectsWhenQueueFull: Bool = false
     /// The maximum number of sessions, including those of offline clients. Defaults to 1,000,000.
     ///
-    /// Further clients get sessions that end when they disconnect.
-    public var maximumSessions = 1_000_000
+    /// Further clients get sessions that end when they disconnect. If ``memoryMark`` is low, the default is lower, and
+    /// includes the sessions that the node would adopt in a failover.
+    public var maximumSessions: Int = MemoryBudget.sessionCountMax
     /// The high-water mark for resident memory. Defaults to 80% of the memory available to the process.
     ///
     /// Near the mark, the broker lowers the queue limits of slow clients, then refuses new clients with 0x89.

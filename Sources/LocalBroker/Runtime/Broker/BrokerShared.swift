@@ -93,6 +93,10 @@ final class BrokerShared: Sendable {
     let memoryAlarms = Atomic<UInt64>(0)
     /// Memory is so short that new clients are refused.
     let refusesForMemory = Atomic(false)
+    /// Memory is so short that clients are refused if they would create a persistent session.
+    let refusesSessionsForMemory = Atomic(false)
+    /// The largest number of sessions that this node would adopt if one of its peers failed.
+    let adoptableSessions = Atomic<Int>(0)
     /// The highest number of a stored session.
     let lastSessionNumber = Atomic<UInt64>(0)
     /// The clock for everything that expires.

@@ -22,6 +22,8 @@ package struct Alert: Codable, Equatable, Sendable {
         case dataRetired = "data_retired"
         case diskPressure = "disk_pressure"
         case memoryPressure = "memory_pressure"
+        case sessionLimit = "session_limit"
+        case retainedLimit = "retained_limit"
         case connectionLimit = "connection_limit"
         case notAccepting = "not_accepting"
         case linkDown = "link_down"

@@ -48,6 +48,11 @@ package final class AlertMonitor: Sendable {
         condition.fillingQueues = await node.broker.fillingQueues()
         condition.withheldJobs = await node.broker.withheldJobs()
         condition.shortage = node.broker.shortage
+        condition.storedData = StoredDataUsage(
+            sessions: node.broker.sessionUsage,
+            retainedCount: node.broker.retainedCountUsage,
+            retainedBytes: node.broker.retainedByteUsage
+        )
         condition.lowDiskBytes = node.broker.lowDiskBytes
         let links: ClusterStatus = await node.cluster?.status() ?? ClusterStatus()
         condition.linkCertificateExpiry = links.certificateExpirySeconds

@@ -29,6 +29,7 @@ struct NodeCondition: Sendable {
     var lowDiskBytes: Int?
     var isMemoryShort: Bool = false
     var shortage: Shortage?
+    var storedData: StoredDataUsage = StoredDataUsage()
     var retiredFolders: [String] = []
     /// The kinds of data that the node no longer keeps in full for absent members.
     var exceededBudgets: [String] = []
@@ -42,6 +43,7 @@ struct NodeCondition: Sendable {
     var alerts: [Alert] {
         var alerts: [Alert] = self.absent.alerts + self.suspect.map(Alert.unresponsive)
         alerts += self.losses.alerts(of: self.name) + self.certificateAlerts
+        alerts += self.storedData.alerts(of: self.name)
         alerts += self.status.virtualAddress?.alerts(of: self.name, partners: self.status.linkedMembers) ?? []
         let report: Report = { kind, severity, subject, message, advice in
             alerts.append(Alert(kind, severity, node: self.name, subject: subject, message, advice: advice))
@@ -122,7 +124,7 @@ struct NodeCondition: Sendable {
             refuses ? .critical : .warning,
             "",
             "Node \(self.name) \(state).",
-            "Look for clients with long queues, or give the node more memory and raise --memory-mark."
+            "Look for long queues and abandoned sessions, or give the node more memory and raise --memory-mark."
         )
     }
 

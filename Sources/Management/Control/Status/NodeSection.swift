@@ -15,6 +15,8 @@ package struct NodeSection: StatusSection {
     package var isRejected: Bool?
     /// True while the node still accepts clients but is about to stop or to release the virtual address; otherwise nil.
     package var isLeaving: Bool?
+    /// The limit at which new clients are being refused: `memory` or `connections`. Otherwise nil.
+    package var shortage: String?
 
     package enum CodingKeys: String, CodingKey {
         case name, release
@@ -25,11 +27,13 @@ package struct NodeSection: StatusSection {
         case certificateExpiry = "certificate_expiry"
         case isRejected = "rejected"
         case isLeaving = "leaving"
+        case shortage
     }
 
     package var text: String {
         var rows = [("up", StatusText.duration(seconds: self.uptimeSeconds)), ("boot epoch", "\(self.bootEpoch)")]
         if self.isRejected == true { rows.append(("rejected", "the cluster key or link certificate does not match")) }
+        if let shortage: String = self.shortage { rows.append(("refusing clients", "limit reached: \(shortage)")) }
         let listeners = self.listeners.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         return StatusText.section("node \(self.name), Dunlin \(self.release)", rows + listeners)
     }

@@ -5,11 +5,15 @@ package enum Readiness {
         case storage
         case behind
         case rejected
+        case memory
+        case connections
 
         fileprivate var words: String {
             switch self {
             case .takesNoClients: "the node is starting or stopping and does not accept clients"
             case .storage: "storage writes are failing; see the log"
+            case .memory: "the node is at its memory high-water mark and refuses new clients; see --memory-mark"
+            case .connections: "the node is at its connection limit and refuses new clients; see --max-connections"
             case .behind: "the node is not in sync with any peer that started before it"
             case .rejected:
                 """
@@ -26,11 +30,20 @@ package enum Readiness {
     package static func findings(_ status: StatusRequest.Response) -> [Finding] {
         var findings: [Finding] = []
         if status.node.acceptsClients != true || status.node.isLeaving == true { findings.append(.takesNoClients) }
+        if let shortage = status.node.shortage.flatMap(Finding.init), !Self.servesVirtualAddress(status) {
+            findings.append(shortage)
+        }
         if status.storage?.failing == true { findings.append(.storage) }
         if status.node.isRejected == true { findings.append(.rejected) }
         // A peer that started later has no data yet that this node lacks.
         let peers = status.links?.peers.filter { $0.state != .unlinked && $0.bootEpoch < status.node.bootEpoch } ?? []
         if !peers.isEmpty, !peers.contains(where: \.inSync) { findings.append(.behind) }
         return findings
+    }
+
+    /// Whether the node holds a virtual address and has clients. Such a node stays ready at a limit. Otherwise the
+    /// address would move, the clients would fill the partner, and they would be disconnected over and over.
+    private static func servesVirtualAddress(_ status: StatusRequest.Response) -> Bool {
+        status.virtualAddress?.holders.contains(status.node.name) == true && status.broker.clientsConnected > 0
     }
 }

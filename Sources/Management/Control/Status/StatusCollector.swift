@@ -61,6 +61,7 @@ package struct StatusCollector: Sendable {
             broker: BrokerSection(status)
         )
         response.node.isRejected = await Self.isRejected(gossip: self.gossip, cluster: self.cluster)
+        response.node.shortage = self.broker.shortage?.rawValue
         response.storage = self.broker.storageStatus.map { StorageSection($0) }
         if response.storage != nil, let written = self.broker.writtenBytes {
             response.storage?.writtenBytes = written.total

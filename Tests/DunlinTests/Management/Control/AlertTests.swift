@@ -42,6 +42,18 @@ struct AlertTests {
 
     private static func at(_ seconds: Int64) -> NIODeadline { .uptimeNanoseconds(0) + .seconds(seconds) }
 
+    @Test(
+        "a node warns when sessions or retained messages reach 80% of a limit, and the alert is critical at the limit"
+    )
+    func storedData() {
+        for (used, severities) in [(799, []), (800, ["warning"]), (1000, ["critical"]), (3000, ["critical"])] {
+            let usage = LimitUsage(used: used, limit: 1000)
+            #expect(Self.kinds { $0.storedData.sessions = usage } == severities.map { "session_limit \($0)" })
+            #expect(Self.kinds { $0.storedData.retainedCount = usage } == severities.map { "retained_limit \($0)" })
+            #expect(Self.kinds { $0.storedData.retainedBytes = usage } == severities.map { "retained_limit \($0)" })
+        }
+    }
+
     @Test("a node raises a warning or critical alert if it lacks resources, refuses clients or is rejected by peers")
     func resources() {
         #expect(Self.kinds { _ in } == [])

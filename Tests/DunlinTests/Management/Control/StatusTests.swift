@@ -72,6 +72,24 @@ struct StatusTests {
         #expect(try JSONDecoder().decode(StatusRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
+    @Test("a node that refuses clients at a limit is not ready, unless it holds the virtual address and has clients")
+    func readinessAtLimit() {
+        var response = Self.response { _, _, cluster in cluster.links = [] }
+        (response.node.acceptsClients, response.node.shortage) = (true, Shortage.connections.rawValue)
+        response.broker.clientsConnected = 1
+        #expect(Readiness.findings(response) == [.connections])
+        response.virtualAddress = VirtualAddressSection(
+            address: "192.0.2.1",
+            holders: [response.node.name],
+            unreported: [],
+            isKeepalivedRunning: true,
+            isInterfaceUp: true
+        )
+        #expect(Readiness.findings(response).isEmpty)
+        (response.broker.clientsConnected, response.node.shortage) = (0, Shortage.memory.rawValue)
+        #expect(Readiness.findings(response) == [.memory])
+    }
+
     @Test("a node is ready only if it accepts clients, its storage works, and it has caught up with the cluster")
     func readiness() {
         var response = Self.response { _, _, cluster in

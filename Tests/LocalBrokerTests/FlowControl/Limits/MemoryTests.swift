@@ -37,10 +37,10 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("new clients are refused when memory usage nears the high-water mark, and accepted again below 7/8 of it")
+    @Test("new clients are refused when memory usage nears the high-water mark, and accepted again below 29/32 of it")
     func refusal() {
         var governor = MemoryGovernor(markBytes: 1000)
-        let refuses = self.directives(&governor, [900, 938, 939, 900, 875, 874, 938, 1001]).map(\.refuses)
+        let refuses = self.directives(&governor, [900, 938, 939, 920, 907, 906, 938, 1001]).map(\.refuses)
         #expect(refuses == [false, false, true, true, true, false, false, true])
     }
 
@@ -96,10 +96,26 @@ struct ProcessMemoryTests {
                 "/sys/fs/cgroup/memory/memory.limit_in_bytes",
                 "/sys/fs/cgroup/memory/a/memory.limit_in_bytes",
                 "/sys/fs/cgroup/memory.max",
+                "/sys/fs/cgroup/memory.high",
                 "/sys/fs/cgroup/b/memory.max",
+                "/sys/fs/cgroup/b/memory.high",
                 "/sys/fs/cgroup/b/c/memory.max",
+                "/sys/fs/cgroup/b/c/memory.high",
             ]
         )
+    }
+
+    @Test(
+        "a memory.high below memory.max is the limit, whether it is set on the process's cgroup or on an ancestor",
+        arguments: ["", "/site.slice", "/site.slice/dunlin.service"]
+    )
+    func high(group: String) {
+        let files: [String: String] = [
+            "/proc/self/cgroup": "0::/site.slice/dunlin.service\n",
+            "/sys/fs/cgroup/site.slice/dunlin.service/memory.max": "2000\n",
+            "/sys/fs/cgroup\(group)/memory.high": "1000\n",
+        ]
+        #expect(ProcessMemory.groupLimitBytes { files[$0] } == 1000)
     }
 
     @Test(

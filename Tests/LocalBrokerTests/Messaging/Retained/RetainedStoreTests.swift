@@ -101,6 +101,28 @@ struct RetainedLimitTests {
         #expect(store.set("c", "1", stamp: 1, origin: .peer) == .countLimit)
     }
 
+    @Test("above its memory budget, the retained store refuses new topics from clients but accepts all from peers")
+    func budgetCount() {
+        var limits = RetainedLimits()
+        limits.budgetCount = 1
+        let store = RetainedStore(limits: limits)
+        for topic in ["a", "b", "c", "d"] { #expect(store.set(topic, "1", stamp: 1, origin: .peer) == .stored) }
+        #expect(store.set("e", "1", stamp: 1) == .countLimit)
+        #expect(store.set("a", "22", stamp: 2) == .stored)
+    }
+
+    @Test("above its memory budget, the retained store lets existing values grow by a quarter of the budget in total")
+    func budgetBytes() {
+        var limits = RetainedLimits()
+        limits.budgetBytes = 8
+        let store = RetainedStore(limits: limits)
+        for topic in ["a", "b", "c", "d"] { #expect(store.set(topic, "12345", stamp: 1, origin: .peer) == .stored) }
+        #expect(store.set("e", "1", stamp: 1) == .bytesLimit)
+        #expect(store.set("a", "1234567", stamp: 2) == .stored)
+        #expect(store.set("b", "123456", stamp: 2) == .bytesLimit)
+        #expect(store.set("b", "54321", stamp: 2) == .stored)
+    }
+
     @Test("when the retained store has more tombstones than its count limit allows, it evicts the oldest")
     func tombstoneLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 3))

@@ -5,6 +5,8 @@ import Synchronization
 final class ClientIndex: Sendable {
     private let counts = Mutex<[UInt64: Int]>([:])
 
+    var count: Int { self.counts.withLock { $0.count } }
+
     func add(_ client: UInt64) {
         self.counts.withLock { $0[client, default: 0] += 1 }
     }

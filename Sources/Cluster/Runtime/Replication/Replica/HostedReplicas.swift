@@ -216,6 +216,11 @@ final class HostedReplicas: ReplicationLaneReceiver {
         self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.replicatedPrimary)
     }
 
+    /// The number of sessions in the largest replica that this node might promote.
+    var adoptableSessions: Int {
+        self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.completeClients?.count).max() ?? 0
+    }
+
     /// Records when the primaries were last alive, which shows whether they have continued without their replicas.
     ///
     /// - Parameter lastHeard: when this process was last heard on the link for messages; nil if that is down.
