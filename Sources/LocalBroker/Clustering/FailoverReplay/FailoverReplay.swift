@@ -30,7 +30,7 @@ package final class FailoverReplay: Sendable {
     /// For how long after connecting a client's new subscriptions get a replay.
     package static let subscribeMilliseconds: Int64 = 30_000
 
-    let filters: TopicRules.Filters
+    let filters: FilterList
     package let process: ReplaySubscriber.Process
     package let milliseconds: Int64
     package let bytesMax: Int
@@ -49,7 +49,7 @@ package final class FailoverReplay: Sendable {
         now: UInt64,
         onEvent: @escaping @Sendable (Event) -> Void
     ) {
-        self.filters = filters.reduce(into: TopicRules.Filters()) { $0.append(Array($1.utf8)) }
+        self.filters = FilterList(filters.map { Array($0.utf8) })
         (self.milliseconds, self.bytesMax) = (Int64(seconds) * 1_000, bytesMax)
         (self.process, self.startedAt, self.onEvent) = (process, now, onEvent)
     }
@@ -104,12 +104,12 @@ package final class FailoverReplay: Sendable {
     /// Whether some topics of a subscription are replayed. The filters are compared in place.
     func overlaps(_ filter: [UInt8]) -> Bool {
         !RouteTrie.isShared(filter)
-            && filter.withUnsafeBytes { own in self.filters.contains { FilterRelation.overlaps($0, own) } }
+            && filter.withUnsafeBytes { self.filters.overlaps($0) }
     }
 
     /// Whether all topics of a subscription are replayed.
     func covers(_ filter: [UInt8]) -> Bool {
         !RouteTrie.isShared(filter)
-            && filter.withUnsafeBytes { own in self.filters.contains { FilterRelation.covers($0, own) } }
+            && filter.withUnsafeBytes { self.filters.covers($0) }
     }
 }

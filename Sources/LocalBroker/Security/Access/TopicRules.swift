@@ -3,8 +3,6 @@ import Protocol
 /// The topics that one client may publish and subscribe to. The rules are compiled with the client's identifier and
 /// user name when it connects. `ACLFile` explains which rule wins.
 struct TopicRules: Sendable, Equatable {
-    typealias Filters = FilterList
-
     var publish = FilterList()
     var subscribe = FilterList()
     var denied = FilterList()
