@@ -3,7 +3,7 @@ import Synchronization
 /// Keeps everything in memory. An application may stop a broker and start another one with the same storage.
 ///
 /// Reading a page or deleting a session takes time proportional to its size, and a change takes one search.
-public final class MemoryStorage: Storage {
+public final class MemoryStorage: Storage, SessionDeliveryReading {
     private let tables = Mutex(MemoryTables())
     private let keepsRetained: Bool
 

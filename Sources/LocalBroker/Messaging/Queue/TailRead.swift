@@ -21,6 +21,13 @@ struct StoredMessage: Sendable {
     var record: [UInt8]
 }
 
+/// A storage whose read of deliveries can stop at the end of a session.
+protocol SessionDeliveryReading: Sendable {
+    func readDeliveries(of session: UInt64, after message: UInt64, limit: Int) async throws -> [StoredValue]
+}
+
+extension SQLiteStorage: SessionDeliveryReading {}
+
 extension Storage {
     /// The next messages of a session, in order.
     func page(_ read: TailRead) async throws -> [StoredMessage] {
@@ -38,10 +45,8 @@ extension Storage {
     func deliveries(of session: UInt64, after message: UInt64, limit: Int) async throws -> [Stored.Delivery] {
         // A general read continues with the following sessions, so even a short queue costs a full page.
         let values: [StoredValue] =
-            if let database = self as? SQLiteStorage {
-                try await database.readDeliveries(of: session, after: message, limit: limit)
-            } else if let memory = self as? MemoryStorage {
-                memory.readDeliveries(of: session, after: message, limit: limit)
+            if let storage = self as? any SessionDeliveryReading {
+                try await storage.readDeliveries(of: session, after: message, limit: limit)
             } else {
                 try await self.read(.deliveries, after: .delivery(session: session, message: message), limit: limit)
             }
