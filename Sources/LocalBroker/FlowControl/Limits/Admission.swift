@@ -7,6 +7,9 @@ package final class Admission: Sendable {
     /// immediately.
     static let refusalsMax = 256
 
+    /// The memory for the connections' large packets.
+    let uploads: Mutex<UploadBudget> = Mutex(UploadBudget())
+
     private let connectionLimit: Atomic<Int> = Atomic(0)
     /// `refusalsMax`, or less if the process's open file limit is low.
     private let refusalLimit: Int

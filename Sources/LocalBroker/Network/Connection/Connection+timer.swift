@@ -26,7 +26,7 @@ extension Connection {
             return
         }
         // The keep alive does not run while reading is paused.
-        if self.isStalled { self.timer.lastPacket = now }
+        if self.isStalled || self.inbound.isWaitingForMemory { self.timer.lastPacket = now }
         switch self.core.checkIdle(since: self.timer.lastPacket, now: now) {
         case .isAllowed: self.scheduleIdleCheck()
         case .isDoubtful: self.check(at: now)

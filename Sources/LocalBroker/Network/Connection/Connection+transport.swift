@@ -86,7 +86,9 @@ extension Connection {
 
     /// Whether the kernel has input that the event loop will read when it next polls its sockets.
     var hasUnreadInput: Bool {
-        guard !self.isStalled, let descriptor: CInt = self.context.flatMap(Self.descriptor(of:)) else { return false }
+        guard !self.isStalled, !self.inbound.isWaitingForMemory,
+            let descriptor: CInt = self.context.flatMap(Self.descriptor(of:))
+        else { return false }
         return DirectSocket.isReadable(descriptor)
     }
 

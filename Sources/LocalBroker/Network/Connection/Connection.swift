@@ -210,7 +210,9 @@ final class Connection: ChannelInboundHandler {
         buffer.withUnsafeReadableBytes { bytes in
             guard let from: Int = self.inbound.count > 0 ? self.completePacket(bytes) : 0 else { return }
             let end = self.parse(bytes, from: from)
-            if end < bytes.count, self.core.handlesPackets { self.inbound.append(bytes[end...]) }
+            guard end < bytes.count, self.core.handlesPackets else { return }
+            self.inbound.append(bytes[end...])
+            self.reserveForUpload()
         }
         self.checkUnauthenticated()
     }
@@ -247,9 +249,13 @@ final class Connection: ChannelInboundHandler {
     /// - Returns: how many of `bytes` were used; nil if all were kept, as the packet is still incomplete or must wait.
     private func completePacket(_ bytes: UnsafeRawBufferPointer) -> Int? {
         do throws(ProtocolError) {
-            guard let used: Int = try self.inbound.completePacket(with: bytes) else { return nil }
+            guard let used: Int = try self.inbound.completePacket(with: bytes) else {
+                self.reserveForUpload()
+                return nil
+            }
             let packet: ByteBuffer = self.inbound.take()
             guard packet.withUnsafeReadableBytes({ self.parse($0, from: 0) }) < packet.readableBytes else {
+                if let upload = self.inbound.upload.take() { self.release(upload) }
                 return used
             }
             self.inbound.restore(packet)
@@ -281,8 +287,13 @@ final class Connection: ChannelInboundHandler {
     /// Resumes reading, and first handles the buffered packets.
     func resume() {
         self.timer.lastPacket = self.shard.now
-        self.setReading(true)
+        self.setReading(!self.inbound.isWaitingForMemory)
         guard self.inbound.count > 0 else { return }
+        if let upload = self.inbound.upload {
+            guard self.inbound.incompletePacketSize == nil else { return self.reserveForUpload() }
+            self.inbound.upload = nil
+            self.release(upload)
+        }
         let held: ByteBuffer = self.inbound.take()
         let messages = self.shard.statistics.messagesReceived
         self.receive(held)
@@ -429,6 +440,7 @@ final class Connection: ChannelInboundHandler {
         self.core.onClosed()
         self.shard.remove(self)
         _ = self.inbound.take()
+        if let upload = self.inbound.upload.take() { self.release(upload) }
         self.login.take()?.cancel()
         self.clientAccess?.exchange?.cancel()
         _ = self.outbound.take()

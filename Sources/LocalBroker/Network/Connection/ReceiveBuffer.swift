@@ -10,6 +10,8 @@ struct ReceiveBuffer {
     var isStalled: Bool = false
     var backoff = StallBackoff()
     var floor = PublisherFloor()
+    /// Nil unless the first buffered packet is large, and has asked for memory.
+    var upload: Upload?
     private(set) var unparsed = ByteBuffer()
     /// The first buffer that NIO reads into. While it is held here, NIO asks for the shard's buffer instead: see
     /// `ReadBufferPool`.
@@ -21,6 +23,16 @@ struct ReceiveBuffer {
     }
 
     var count: Int { self.unparsed.readableBytes }
+
+    var isWaitingForMemory: Bool { self.upload?.isWaiting == true }
+
+    /// The full size of the first packet; nil if it is complete or malformed.
+    var incompletePacketSize: Int? {
+        let limit = self.packetSizeMax
+        let missing = try? FrameScanner.missingBytes(in: self.unparsed.readableBytesSpan, maximumPacketSize: limit)
+        guard let missing, missing > 0 else { return nil }
+        return self.count + missing
+    }
 
     var hasPublish: Bool {
         // The span does not outlive the closure.

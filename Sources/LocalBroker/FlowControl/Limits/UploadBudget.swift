@@ -1,0 +1,84 @@
+/// Shares `MemoryBudget.receiveBytes` among *uploads*: large packets that have not arrived completely.
+///
+/// An upload reserves the size of its whole packet, so one that has been granted can always finish, and uploads never
+/// wait for each other in a cycle. An upload that does not fit waits in a queue, and its connection is not read
+/// meanwhile. If no upload holds a grant, the first in the queue gets one even if it exceeds the budget.
+///
+/// A slow client would keep the others waiting for memory that it does not use. Its upload therefore *yields*: it keeps
+/// only the memory that it has filled, and asks for the rest again when it needs more. Uploads that have yielded may
+/// keep half of the budget, so that the other half remains for complete reservations. `UploadProgress` decides which
+/// uploads are slow, and which of those that cannot yield are ended.
+///
+/// The methods that change the budget return the uploads that have been granted as a result.
+struct UploadBudget {
+    /// Identifies an upload by its connection, which has at most one.
+    struct Key: Hashable {
+        var shard: Int
+        var connection: UInt64
+    }
+
+    private enum Phase {
+        case waiting
+        case granted
+        case yielded
+    }
+
+    private struct Entry {
+        var size: Int
+        var reservedBytes: Int
+        var phase: Phase
+    }
+
+    private var entries: [Key: Entry] = [:]
+    private var queue: [Key] = []
+    /// The memory reserved by granted uploads.
+    private var grantedBytes: Int = 0
+    /// The memory kept by uploads that have yielded and have not been granted again.
+    private var keptBytes: Int = 0
+
+    var reservedBytes: Int { self.grantedBytes + self.keptBytes }
+    var waitingCount: Int { self.queue.count }
+
+    func isGranted(_ key: Key) -> Bool { self.entries[key]?.phase == .granted }
+
+    /// Asks for the memory of a whole packet, for a new upload or for one that has yielded.
+    mutating func request(_ key: Key, size: Int, limit: Int) -> [Key] {
+        self.entries[key, default: Entry(size: size, reservedBytes: 0, phase: .waiting)].phase = .waiting
+        self.queue.append(key)
+        return self.grant(limit: limit)
+    }
+
+    /// Reduces a granted upload's reservation to `bytes`. Returns nil, and changes nothing, if it may not yield.
+    mutating func yield(_ key: Key, keeping bytes: Int, limit: Int) -> [Key]? {
+        guard let entry = self.entries[key], entry.phase == .granted, bytes < entry.size,
+            self.keptBytes + bytes <= limit / 2
+        else { return nil }
+        self.grantedBytes -= entry.size
+        self.keptBytes += bytes
+        self.entries[key] = Entry(size: entry.size, reservedBytes: bytes, phase: .yielded)
+        return self.grant(limit: limit)
+    }
+
+    /// Removes an upload whose packet has been handled, or whose connection has closed.
+    mutating func release(_ key: Key, limit: Int) -> [Key] {
+        guard let entry = self.entries.removeValue(forKey: key) else { return [] }
+        if entry.phase == .granted { self.grantedBytes -= entry.size } else { self.keptBytes -= entry.reservedBytes }
+        if entry.phase == .waiting { self.queue.removeAll { $0 == key } }
+        return self.grant(limit: limit)
+    }
+
+    private mutating func grant(limit: Int) -> [Key] {
+        var granted: [Key] = []
+        for key in self.queue {
+            guard let entry = self.entries[key],
+                self.grantedBytes == 0 || entry.size - entry.reservedBytes <= limit - self.reservedBytes
+            else { break }
+            self.keptBytes -= entry.reservedBytes
+            self.grantedBytes += entry.size
+            self.entries[key] = Entry(size: entry.size, reservedBytes: entry.size, phase: .granted)
+            granted.append(key)
+        }
+        self.queue.removeFirst(granted.count)
+        return granted
+    }
+}
