@@ -32,7 +32,7 @@ extension ClusterNode {
             Self.addRememberedMembers(to: &gossipConfiguration, broker)
         }
         gossipConfiguration.prepareListener = { [logger = configuration.logger] in
-            try AcceptPause.add(to: $0, logger: logger)
+            try AcceptPause.add(to: $0, leaving: .peers, logger: logger)
         }
         let gossip = try await GossipNode.start(gossipConfiguration) { event in
             // The broker must learn that a member has users before a link to that member opens. Unauthenticated clients

@@ -10,7 +10,7 @@ import Musl
 import Darwin
 #endif
 
-/// Pauses a listener while no connection can be accepted, because the process or the system has too many open files.
+/// Pauses a listener while only its `DescriptorReserve` is left, or the system cannot accept a connection.
 ///
 /// New connections wait in the system's backlog meanwhile, and keep the listener readable. Without a pause its event
 /// loop would try to accept again and again, and do nothing else.
@@ -21,36 +21,69 @@ package final class AcceptPause: ChannelDuplexHandler {
     /// The time between two attempts.
     private static let pauseTime = TimeAmount.milliseconds(200)
 
+    /// The most connections that are accepted before the event loop does other work.
+    private static let batchMax: Int = 64
+
+    private let reserve: DescriptorReserve
     private let logger: Logger
     private var isPaused = false
+    /// The descriptors claimed for the current batch, and how many connections it has accepted.
+    private var claimed: Int = 0
+    private var accepted: Int = 0
 
-    package init(logger: Logger) {
+    private init(reserve: DescriptorReserve, logger: Logger) {
+        self.reserve = reserve
         self.logger = logger
     }
 
     /// Adds a pause handler to a listener that is about to be opened. The pause handler must be closer to the socket
     /// than any handler that requests reads.
-    package static func add(to listener: any Channel, logger: Logger) throws {
-        try listener.pipeline.syncOperations.addHandler(AcceptPause(logger: logger))
+    package static func add(to listener: any Channel, leaving reserve: DescriptorReserve, logger: Logger) throws {
+        // The first batch may begin without a read request, and so without a claim.
+        try listener.syncOptions?.setOption(.maxMessagesPerRead, value: 1)
+        try listener.pipeline.syncOperations.addHandler(AcceptPause(reserve: reserve, logger: logger))
+    }
+
+    package func handlerRemoved(context: ChannelHandlerContext) {
+        self.reserve.release(exchange(&self.claimed, with: 0))
+    }
+
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        self.accepted += 1
+        context.fireChannelRead(data)
     }
 
     package func read(context: ChannelHandlerContext) {
-        if !self.isPaused { context.read() }
+        guard !self.isPaused, context.channel.isActive else { return }
+        // Batches grow only during a burst, so that an idle listener claims few descriptors.
+        let wanted = min(Self.batchMax, max(1, 2 * exchange(&self.accepted, with: 0)))
+        self.reserve.release(self.claimed)
+        self.claimed = self.reserve.claim(upTo: wanted)
+        guard self.claimed > 0 else { return self.pause(for: .filesOfProcess, context: context) }
+        // This throws only if the listener has been closed.
+        try? context.channel.syncOptions?.setOption(.maxMessagesPerRead, value: UInt(self.claimed))
+        context.read()
     }
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard let shortage = (error as? IOError).flatMap({ AcceptShortage($0.errnoCode) }) else {
             return context.fireErrorCaught(error)
         }
+        self.pause(for: shortage, context: context)
+    }
+
+    private func pause(for shortage: AcceptShortage, context: ChannelHandlerContext) {
         if AcceptShortage.isNew(now: context.eventLoop.now) { self.logger.error("\(shortage.text)") }
         guard !self.isPaused else { return }
         self.isPaused = true
-        // Withholding the next read request is not enough, because the failed read is still pending. The two
+        // Withholding the next read request is not enough, because a failed read is still pending. The two
         // `setOption` calls throw only if the listener has been closed.
         try? context.channel.syncOptions?.setOption(.autoRead, value: false)
         context.eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) {
             self.isPaused = false
-            try? context.channel.syncOptions?.setOption(.autoRead, value: true)
+            self.read(context: context)
+            // Turning the option on starts a read that no handler can withhold, so the claim comes first.
+            if !self.isPaused { try? context.channel.syncOptions?.setOption(.autoRead, value: true) }
         }
     }
 }

@@ -1,3 +1,4 @@
+import Logging
 import NIOCore
 import Synchronization
 
@@ -26,9 +27,27 @@ package final class Admission: Sendable {
     /// Applies new limits without closing connections. Connections that were opened before an address limit was enabled
     /// do not count towards it.
     func apply(_ configuration: BrokerConfiguration) {
-        let possible: Int = max((FileDescriptors.limit ?? .max) - 2 * self.refusalLimit, 1)
-        self.connectionLimit.store(configuration.maximumConnections ?? possible, ordering: .relaxed)
+        self.connectionLimit.store(self.connectionLimit(for: configuration), ordering: .relaxed)
         self.perOriginMax.store(configuration.maximumConnectionsPerAddress ?? .max, ordering: .relaxed)
+    }
+
+    /// The configured limit, lowered to what the open file limit allows.
+    private func connectionLimit(for configuration: BrokerConfiguration) -> Int {
+        let files = FileDescriptors.limit ?? .max
+        let standard = max(files - 2 * self.refusalLimit, 1)
+        guard let wanted = configuration.maximumConnections else { return standard }
+        // An explicit limit may also use the descriptors that are otherwise left for refusing clients.
+        let possible = max(standard, files - Self.refusalsMax)
+        if wanted > possible, configuration.promotion == nil {
+            configuration.logger.warning(
+                """
+                --max-connections is \(wanted), but the open file limit of \(files) allows only \(possible) \
+                connections; lower the setting, or raise the limit to \(Self.refusalsMax) more than the setting \
+                (ulimit -n, LimitNOFILE= in a systemd unit, --ulimit nofile= for a container)
+                """
+            )
+        }
+        return min(wanted, possible)
     }
 
     var connectionsMax: Int { self.connectionLimit.load(ordering: .relaxed) }

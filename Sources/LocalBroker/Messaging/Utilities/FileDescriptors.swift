@@ -23,11 +23,22 @@ package enum FileDescriptors {
     }
 
     /// Whether this many files could be opened now.
-    static func areAvailable(_ count: Int) -> Bool {
-        let descriptors: [CInt] = (0..<count).map { _ in open("/", O_RDONLY | O_CLOEXEC) }
-        let isShort: Bool = descriptors.last == -1 && (errno == EMFILE || errno == ENFILE)
-        for descriptor in descriptors where descriptor >= 0 { close(descriptor) }
-        return !isShort
+    static func areAvailable(_ count: Int) -> Bool { self.unusedCount(upTo: count) == count }
+
+    /// How many more files the process may open, or `wanted` if that is less. The count itself opens no file.
+    static func unusedCount(upTo wanted: Int) -> Int {
+        guard var end = self.limit else { return wanted }
+        var count = 0
+        // The system assigns the lowest unused number, so a search from the limit downwards normally ends at once.
+        while end > 0, count < wanted {
+            let start = max(0, end - 256)
+            var requests = (start..<end).map { pollfd(fd: CInt($0), events: Int16(POLLIN), revents: 0) }
+            if poll(&requests, nfds_t(requests.count), 0) > 0 {
+                count += requests.count { $0.revents & Int16(POLLNVAL) != 0 }
+            }
+            end = start
+        }
+        return min(count, wanted)
     }
 
     #if canImport(Glibc)

@@ -13,6 +13,10 @@ extension Broker {
     ///
     /// - Returns: the client's end, which the caller owns; nil if there are no more sockets.
     package func connectWebSocket(forAdministrator: Bool = false) async -> CInt? {
+        let reserve: DescriptorReserve = forAdministrator ? .http : .clients
+        let claimed = reserve.claim(upTo: 2)
+        defer { reserve.release(claimed) }
+        guard claimed == 2 else { return nil }
         var ends: [CInt] = [-1, -1]
         #if canImport(Glibc)
         let type = CInt(SOCK_STREAM.rawValue)

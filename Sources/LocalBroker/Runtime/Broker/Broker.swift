@@ -292,11 +292,10 @@ public final class Broker: Sendable {
         return ServerBootstrap(group: self.group)
             .serverChannelOption(.backlog, value: Int32(clamping: listener.configuration.backlog))
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            .serverChannelOption(.maxMessagesPerRead, value: 64)
             .serverChannelOption(.autoRead, value: false)
             .serverChannelInitializer { [group = self.group, shared = self.shared] channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try AcceptPause.add(to: channel, logger: logger)
+                    try AcceptPause.add(to: channel, leaving: .clients, logger: logger)
                     let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
                     try pipeline.addHandler(
                         ConnectPacer(shard: shard(of: channel)) { listener.connectRate.withLock { $0 } }

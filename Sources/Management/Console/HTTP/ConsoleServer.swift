@@ -42,7 +42,9 @@ final class ConsoleServer: Sendable {
                 .serverChannelOption(.backlog, value: 64)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .serverChannelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture { try AcceptPause.add(to: channel, logger: logger) }
+                    channel.eventLoop.makeCompletedFuture {
+                        try AcceptPause.add(to: channel, leaving: .http, logger: logger)
+                    }
                 }
                 .childChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {

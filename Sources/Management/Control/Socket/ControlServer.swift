@@ -141,7 +141,7 @@ package final class ControlServer: Sendable {
             .serverChannelOption(.backlog, value: 16)
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try AcceptPause.add(to: channel, logger: Logger(label: "dunlin.control"))
+                    try AcceptPause.add(to: channel, leaving: .controlSocket, logger: Logger(label: "dunlin.control"))
                 }
             }
             .childChannelOption(.maxMessagesPerRead, value: 1)

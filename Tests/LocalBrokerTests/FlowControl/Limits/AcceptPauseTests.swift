@@ -41,7 +41,7 @@ struct AcceptPauseTests {
         let listener = try await ServerBootstrap(group: group.next())
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try AcceptPause.add(to: channel, logger: Logger(label: "test"))
+                    try AcceptPause.add(to: channel, leaving: .clients, logger: Logger(label: "test"))
                 }
             }
             .childChannelInitializer { channel in

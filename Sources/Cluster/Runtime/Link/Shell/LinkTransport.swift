@@ -39,7 +39,9 @@ struct SocketTransport: LinkTransport {
         ServerBootstrap(group: self.loop)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelInitializer { [logger] channel in
-                channel.eventLoop.makeCompletedFuture { try AcceptPause.add(to: channel, logger: logger) }
+                channel.eventLoop.makeCompletedFuture {
+                    try AcceptPause.add(to: channel, leaving: .peers, logger: logger)
+                }
             }
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 64 << 10))
