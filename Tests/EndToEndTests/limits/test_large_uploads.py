@@ -1,4 +1,4 @@
-"""Many clients send large packets at once, which share an eighth of the memory mark."""
+"""Many clients send large packets at once, which share a sixteenth of the memory mark."""
 
 import contextlib
 import pathlib
@@ -16,7 +16,7 @@ from support.wire import PUBACK, Raw, Witness, publish, u16
 
 ADDRESS = "127.0.0.1"
 MARK = 160 << 20
-BUDGET = MARK // 8
+BUDGET = MARK // 16
 ACKNOWLEDGED = (PUBACK, u16(1))
 
 
