@@ -111,7 +111,7 @@ final class OutboxSender {
         }
         if progress.reassignsShares { self.router.reassign(records) }
         self.redirectedBytes += segment.bytes
-        self.router.whenStoredOrConfirmed {
+        self.router.whenRedirected {
             self.redirectedBytes -= segment.bytes
             self.queue.update(segment) { $0.onRedirected(withShares: progress.reassignsShares) }
             self.queue.onChange()

@@ -110,7 +110,7 @@ extension SessionMigration {
     private func holdRedirections(at target: SubscriberID) {
         let hold: @Sendable (Shard) -> Void = { shard in
             guard let session = shard.sessions[slot: target.slot], session.isMerging else { return }
-            session.heldRedirections = HeldRedirections()
+            session.heldRedirections = HeldRedirections(shared: shard.shared)
         }
         guard Int(target.shard) != self.shard.index else { return hold(self.shard) }
         self.shard.shared.mailboxes[Int(target.shard)].post(.command(hold))

@@ -37,6 +37,13 @@ package struct OutboxRouter {
         self.shard.delivery.redirect(records, redirection, through: peers)
     }
 
+    /// Like `whenStoredOrConfirmed`, but also waits while merging sessions hold too many redirected messages.
+    package func whenRedirected(_ done: @escaping () -> Void) {
+        self.whenStoredOrConfirmed { [shard] in
+            if shard.holdsTooManyRedirections { shard.whenRedirectionsFit(done) } else { done() }
+        }
+    }
+
     /// Gives each record for share groups to members that exist now.
     package func reassign(_ records: ByteBuffer) {
         self.shard.beginTick()

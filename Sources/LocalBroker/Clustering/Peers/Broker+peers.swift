@@ -219,8 +219,19 @@ extension Shard {
         } else {
             self.publish(records: records, &intake)
         }
+        if let position, self.holdsTooManyRedirections {
+            self.confirmWhenRedirectionsFit(through: position, isExact: intake.isExact, stored)
+            return (intake.count, false)
+        }
         if !intake.areStored { self.whenPeerMayForget(through: position, isExact: intake.isExact, stored) }
         return (intake.count, intake.areStored)
+    }
+
+    /// Postpones the confirmation of a peer's batch. It also waits for storage, because it covers all earlier batches.
+    private func confirmWhenRedirectionsFit(through position: PeerPosition, isExact: Bool, _ body: @escaping () -> Void)
+    {
+        guard self.shared.storage != nil else { return self.whenRedirectionsFit(body) }
+        self.whenPeerMayForget(through: position, isExact: isExact) { self.whenRedirectionsFit(body) }
     }
 
     /// The progress of delivering one batch of a peer's records.

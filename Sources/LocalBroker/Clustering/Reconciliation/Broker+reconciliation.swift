@@ -18,6 +18,7 @@ final class ReconciliationState: Sendable {
     let releasedWills: Atomic<UInt64> = Atomic(0)
     /// The clients for which this process has loaded a `ResidualQueue`.
     let loadedResidualQueues: Mutex<Set<String>> = Mutex([])
+    let redirections: RedirectionBudget = RedirectionBudget()
     let originals: Mutex<OriginalSessions> = Mutex(OriginalSessions())
 }
 

@@ -1,6 +1,7 @@
 import DunlinClusterTypes
 import NIOCore
 import Protocol
+import Synchronization
 import TestSupport
 import Testing
 
@@ -127,6 +128,55 @@ struct QueuePagingTests {
                 try await client.expectNothing()
             }
         }
+    }
+
+    @Test("while a merging session holds too many redirected messages, their sources wait, and none is lost")
+    func redirectionsBeyondBudget() async throws {
+        try await TestBroker.run { source async throws in
+            // With one shard, the session holds the message before `redirect` returns.
+            try await TestBroker.run(.test { $0.shards = 1 }) { target async throws in
+                for node in [source, target] { node.broker.enableReconciliation() }
+                let earlier = try await source.connect("s", isPersistent: true)
+                try await earlier.subscribe("t")
+                try await earlier.disconnect()
+                let client = try await target.connect("s", isPersistent: true)
+                try await client.subscribe("t")
+                let claim = try await self.claim(at: target)
+                let outgoing = try #require(try await self.cutover.fence("s", at: source))
+                let arriving = try await self.cutover.receive(["t": 1], "s", at: target)
+                let image = try await outgoing.capture()
+                let heldAtConfirmation: [Int] = try await self.call(target) { broker, result in
+                    #expect(arriving.value.add(image) && arriving.value.complete())
+                    broker.finish(claim, arrived: [arriving.value], refusal: nil) {}
+                    Self.exceedRedirectionBudget(at: broker, result)
+                }
+                #expect(heldAtConfirmation == [0, 0])
+                try await outgoing.run { $0.leave(keepsRoutes: false) }
+                try await client.expectMessage("t", "t")
+                try await client.expectNothing()
+            }
+        }
+    }
+
+    /// Redirects a message beyond the budget, and reports the bytes held when the outbox and a peer are confirmed.
+    private static func exceedRedirectionBudget(at broker: Broker, _ result: EventLoopPromise<[Int]>) {
+        let shared = broker.shared
+        let mark = shared.memoryMarkBytes.exchange(16, ordering: .relaxed)
+        var confirmations: [Int] = []
+        let confirm: () -> Void = {
+            confirmations.append(shared.reconciliation.redirections.heldBytes)
+            if confirmations.count == 2 { result.succeed(confirmations) }
+        }
+        Self.redirect("t", at: broker)
+        #expect(broker.linkShard.holdsTooManyRedirections)
+        OutboxRouter(of: broker).whenRedirected(confirm)
+        let peer = broker.attachPeer(name: "b")
+        let position = PeerPosition(name: "b", epoch: 1, stream: 1, sequence: 1)
+        let none = UnsafeRawBufferPointer(start: nil, count: 0)
+        let areStored = broker.publishFromPeer(peer.slot, none, position: position, stored: confirm).areStored
+        #expect(!areStored)
+        if areStored { confirm() }
+        shared.memoryMarkBytes.store(mark, ordering: .relaxed)
     }
 
     /// Redirects a message from an outbox, with its topic as the payload.
