@@ -46,7 +46,7 @@ struct ChangeLogPolicyTests {
     }
 
     @Test(
-        "large writes bypass the change log, and medium writes also do for a while after it fills with live data"
+        "large writes always bypass the change log, and medium writes do so temporarily after live data fills the log"
     )
     func bypass() {
         let medium: [StorageChange] = [.put(.retained("t", String(repeating: "x", count: 70_000), stamp: 1))]

@@ -41,7 +41,9 @@ struct DeferredDeliveriesTests {
         #expect(deferred.takeSatisfied() == "second")
     }
 
-    @Test("deferred deliveries are checked less often while acknowledgements are on time, until one is late")
+    @Test(
+        "the timer for deferred deliveries fires later after many timely acknowledgements, and resets after a late one"
+    )
     func steady() {
         typealias Deferred = DeferredDeliveries<String>
         var deferred = Deferred()

@@ -30,7 +30,9 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a stored queue's summary lists the messages after a given one, their total size, and the last with a PUBREC")
+    @Test(
+        "a stored queue's summary gives the later messages' numbers and total size, and the last message with a PUBREC"
+    )
     func tail() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -135,7 +137,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("another program's database is refused")
+    @Test("opening the storage fails if its database belongs to another program")
     func foreignDatabase() async throws {
         try await TemporaryDirectory.with { directory in
             let queue = try DatabaseQueue(path: self.path(directory))
@@ -168,7 +170,7 @@ struct SQLiteStorageTests {
         try file.close()
     }
 
-    @Test("a file that is not a database is set aside and replaced")
+    @Test("if the database file is not an SQLite database, opening the storage renames it and creates a new database")
     func noDatabase() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)

@@ -84,7 +84,9 @@ struct StorageReplicationTests {
         }
     }
 
-    @Test("a write that no replica confirms fails, and so do later ones until a replica confirms again")
+    @Test(
+        "a storage write that no replica confirms is reported as failed, as are later writes until a replica confirms"
+    )
     func refused() async throws {
         let replication = TestReplication()
         try await self.run(replication) { bench async throws in

@@ -140,7 +140,10 @@ struct StorageTests {
         }
     }
 
-    @Test("deleting a session deletes all its rows", arguments: Kind.allCases)
+    @Test(
+        "deleting a session from a storage removes that session's rows from every table, and no other rows",
+        arguments: Kind.allCases
+    )
     func deletedSession(kind: Kind) async throws {
         try await self.run(kind) { storage in
             let all = Self.values.values.joined()

@@ -37,7 +37,7 @@ struct ReplayBufferTests {
         #expect(self.times(buffer) == [8, 9, 10] && buffer.evictedThrough == 7)
     }
 
-    @Test("the new part of the failover replay buffer reports an eviction only if it has lost messages itself")
+    @Test("a suffix of the failover replay buffer reports an eviction only if it starts before the oldest kept message")
     func suffix() {
         var buffer = self.filled()
         buffer.trim(bytesMax: 70)

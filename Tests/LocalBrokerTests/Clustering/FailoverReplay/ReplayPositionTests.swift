@@ -29,7 +29,7 @@ struct ReplayPositionTests {
         #expect(found == [0, 0, 2, 100])
     }
 
-    @Test("a failover replay omits a few last bytes whose TCP acknowledgement is merely delayed")
+    @Test("a failover replay omits the last messages sent if their TCP acknowledgement is merely delayed")
     mutating func delayed() {
         self.send(1...10, acknowledged: 0, now: 19_990)
         #expect(self.lastDelivered(unacknowledged: 8_192..<10_240) == 10)

@@ -75,7 +75,7 @@ struct ReplaySnapshotTests {
     }
 
     @Test(
-        "a cursor returns each message that matches its filters once and in order, while the snapshot grows in parts",
+        "a failover replay returns each matching message once and in order, even if its snapshot was built in parts",
         arguments: [["#"], ["p/3"], ["p/+/x", "p/1/#"], ["+/2", "p/2", "q/#"], ["p/+"], ["none"]]
     )
     func selection(filters: [String]) {
@@ -98,7 +98,7 @@ struct ReplaySnapshotTests {
         #expect(snapshot.segments.count <= 6)
     }
 
-    @Test("a cursor merges two nodes' messages by time, and omits those before the ticket or already delivered")
+    @Test("a failover replay merges two nodes' messages by time, omitting any that were delivered or precede its start")
     func sources() {
         var snapshot = ReplaySnapshot(since: 1, budget: self.budget)
         snapshot.append([
@@ -109,7 +109,7 @@ struct ReplaySnapshotTests {
     }
 
     @Test(
-        "a retained value follows the older replayed messages of its topic and precedes the newer ones",
+        "in a failover replay, a topic's retained message comes after its older messages and before its newer messages",
         arguments: [
             (5, ["value", "10", "20", "30"]), (15, ["10", "value", "20", "30"]), (20, ["10", "20 as value", "30"]),
             (35, ["10", "20", "30", "value"]), (2_000, ["10", "20", "30"]),
@@ -133,7 +133,7 @@ struct ReplaySnapshotTests {
         #expect(grant.cursor?.values.contains(value) == (time < 1_000))
     }
 
-    @Test("sixty cursors over one snapshot add less than a hundredth to its memory, and all of it is returned")
+    @Test("sixty failover replays that share a snapshot add under 1% to its memory, and free all memory when they end")
     func sharing() {
         var snapshot: ReplaySnapshot? = ReplaySnapshot(since: 1, budget: self.budget)
         snapshot?.append([self.addition((1...1_000).map { Message(topic: "p/\($0 % 9)", time: $0, size: 4_000) })])
@@ -146,9 +146,7 @@ struct ReplaySnapshotTests {
         #expect(self.budget.usedBytes == 0)
     }
 
-    @Test(
-        "a snapshot that exceeds half of the budget keeps its newest messages, and only earlier tickets are incomplete"
-    )
+    @Test("a failover replay snapshot over half the memory budget drops old messages, leaving early replays incomplete")
     func eviction() {
         let budget = ReplayBudget(limit: 5 << 20)
         var snapshot = ReplaySnapshot(since: 1, budget: budget)
@@ -158,7 +156,7 @@ struct ReplaySnapshotTests {
         #expect(self.grant(snapshot, ["a"], since: 31).isComplete)
     }
 
-    @Test("copies of messages leave room in the replay budget for new cursors")
+    @Test("clients' copies of messages leave an eighth of the failover replay memory budget free for new replays")
     func reserve() {
         let budget = ReplayBudget(limit: 800)
         let copies = ReplayBudget.Reservation(of: budget)

@@ -19,19 +19,21 @@ struct ReplaySubscriptionsTests {
         }
     }
 
-    @Test("a topic is replayed again only for a later subscription with a new identifier and a new filter")
+    @Test(
+        "a failover replay repeats a topic only for a subscription with a new filter and a new subscription identifier"
+    )
     func identifiers() {
         let all: [(String, UInt32)] = [("a/#", 1), ("a/+", 1), ("+/b", 0), ("a/b", 2), ("a/b", 3), ("a/c", 4)]
         #expect(self.replayed("a/b", all) == ["a/#", "a/b"])
     }
 
-    @Test("a topic of a resumed session is not replayed again for a new identifier")
+    @Test("in a resumed session, a failover replay does not repeat a topic for a new subscription identifier")
     func resumed() {
         #expect(self.replayed("a/b", [("a/#", 1), ("a/b", 2)], isResumed: true) == ["a/#"])
     }
 
     @Test(
-        "the index of replayed subscriptions finds the same filters as matching each of them",
+        "the failover replay's subscription index finds the same filters for a topic as testing each filter in turn",
         arguments: ["a", "a/", "/", "a/b", "a/b/c", "$x/b", "1/2/3/4/5/6/7/8", "1/2/3/4/5/6/7/8/9/10"]
     )
     func index(topic: String) {

@@ -179,7 +179,7 @@ struct ReplayTicketMovesTests {
     /// No message is published within the documented overlap before an interruption, so any duplicate is a fault.
     /// With seed 1374, a client returns to a restarted node while the only node that has its ticket is unreachable.
     @Test(
-        "no similar client gets a message twice through switchovers, partitions and restarts",
+        "failover replay sends no duplicates to look-alike clients during random switchovers, partitions and restarts",
         arguments: Array(UInt64(1)...20) + [1_374]
     )
     func moves(seed: UInt64) {
@@ -189,7 +189,10 @@ struct ReplayTicketMovesTests {
         #expect(site.replayCount > 50)
     }
 
-    @Test("a client that reconnects after a half-open connection gets no message twice", arguments: UInt64(1)...10)
+    @Test(
+        "failover replay sends no duplicates to a client that reconnects after a half-open connection",
+        arguments: UInt64(1)...10
+    )
     func halfOpenConnections(seed: UInt64) {
         var site = MovingSite(seed: seed, hasHalfOpenConnections: true)
         for _ in 0..<500 { site.step() }

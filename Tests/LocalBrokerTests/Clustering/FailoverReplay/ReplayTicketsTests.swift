@@ -34,7 +34,7 @@ struct ReplayTicketsTests {
         #expect(starts == [4_900, 4_900, nil, 4_900])
     }
 
-    @Test("five seconds after a similar client has returned, only its owner can use a remaining failover replay ticket")
+    @Test("a failover replay requires the original client ID five seconds after a look-alike client has reconnected")
     mutating func leftovers() {
         for identity: UInt64 in [1, 2] { self.tickets.add(self.subscriber(identity, aliases: [70])) }
         let starts = [(3, 9_000), (4, 14_000), (2, 14_000)].map { (identity: UInt64, now: UInt64) in
@@ -44,7 +44,7 @@ struct ReplayTicketsTests {
         #expect(starts == [4_900, nil, 4_900])
     }
 
-    @Test("the failover replay for a failed node's clients begins at its last confirmation, if it was behind")
+    @Test("if a failed node was behind with deliveries, its clients' failover replay starts at its last confirmation")
     mutating func confirmations() {
         let starts = [nil, 49_950, 47_000, 1_000].map { (time: UInt64?) in
             self.tickets.confirmations[self.failed] = time
@@ -53,7 +53,7 @@ struct ReplayTicketsTests {
         #expect(starts == [[49_900], [49_900], [47_000], [39_900]])
     }
 
-    @Test("similar clients without IDs all start their failover replay at the furthest of their positions")
+    @Test("indistinguishable clients with new IDs start their failover replay at the furthest position of any of them")
     mutating func furthest() {
         for (identity, sequence): (UInt64, UInt64) in [(1, 30), (2, 10)] {
             var stopped = self.subscriber(identity, aliases: [70])

@@ -26,7 +26,7 @@ extension CutoverTests {
     }
 
     @Test(
-        "the source of a migration stores messages that follow the marker, but does not transfer them",
+        "the source of a migration stores messages that arrive after the cutover marker, but does not transfer them",
         arguments: [false, true]
     )
     func storesBeside(stays: Bool) async throws {

@@ -65,7 +65,7 @@ struct CutoverTests {
         return payloads
     }
 
-    @Test("the source of a migration disconnects the client and transfers only messages that precede a node's marker")
+    @Test("a migration's source disconnects the client and transfers only messages before each node's cutover marker")
     func departs() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -168,7 +168,7 @@ struct CutoverTests {
         }
     }
 
-    @Test("after a migration, the client gets its transferred queue, then the messages that follow a peer's marker")
+    @Test("after a migration, the client gets its transferred queue, then the messages after a peer's cutover marker")
     func arrives() async throws {
         for round in 0..<3 {
             try await TestBroker.run { broker in

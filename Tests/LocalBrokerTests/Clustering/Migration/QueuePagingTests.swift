@@ -130,7 +130,7 @@ struct QueuePagingTests {
         }
     }
 
-    @Test("while a merging session holds too many redirected messages, their sources wait, and none is lost")
+    @Test("while a merging session holds too many redirected messages, their senders wait and no message is lost")
     func redirectionsBeyondBudget() async throws {
         try await TestBroker.run { source async throws in
             // With one shard, the session holds the message before `redirect` returns.

@@ -122,7 +122,9 @@ struct DeliveryHistoryTests {
         #expect(stored.unusedNames == names)
     }
 
-    @Test("over its stream limit, a delivery history forgets the streams with fewest deliveries, except the one in use")
+    @Test(
+        "a delivery history with too many streams forgets those with the fewest deliveries, except the current stream"
+    )
     func streams() {
         var history = DeliveryHistory()
         let all: [UInt64] = [1, 2, 3, 4, 5]

@@ -117,7 +117,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("if an in-process batch contains an invalid message, only the messages before that one are published")
+    @Test("if an in-process batch contains an invalid message, only the preceding messages are published")
     func wrongOne() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")

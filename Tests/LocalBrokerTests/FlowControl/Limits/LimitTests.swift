@@ -70,7 +70,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("at the connection limit for one address, a new client is refused until another one disconnects")
+    @Test("at the per-address connection limit, a new client is refused until a client from that address disconnects")
     func ofAddress() async throws {
         try await TestBroker.run(.test { $0.maximumConnectionsPerAddress = 2 }) { broker in
             let first = try await broker.connect("a")

@@ -23,7 +23,7 @@ struct MemoryBudgetTests {
     }
 
     @Test(
-        "with every part of the memory budget in use, a node has room for connections and stays below the mark",
+        "a node that uses its whole memory budget has room for connections and stays below the memory high-water mark",
         arguments: [128, 256, 512, 1024, 2048, 4096, 65536]
     )
     func sum(mebibytes: Int) throws {
@@ -38,7 +38,7 @@ struct MemoryBudgetTests {
     }
 
     @Test(
-        "the sizing page states the default limits of a pair, rounded down",
+        "the limits in docs/operations/sizing.md match the memory budget's defaults, rounded down",
         arguments: [("256 MiB", 256), ("1 GiB", 1024)]
     )
     func sizingPage(host: String, mebibytes: Int) throws {
@@ -70,7 +70,7 @@ struct MemoryBudgetTests {
     }
 
     @Test(
-        "adoptable sessions count against the default session limit of a small host, but not against a configured one"
+        "sessions that a failover would add to a node count against the default session limit, not a configured limit"
     )
     func adoptableSessions() async throws {
         try await TestBroker.run(.test { $0.memoryMark = .bytes(2 << 30) }) { broker in
@@ -83,7 +83,7 @@ struct MemoryBudgetTests {
         }
     }
 
-    @Test("while new persistent sessions are refused for lack of memory, other clients and existing sessions connect")
+    @Test("when memory is too short for new persistent sessions, clients with clean or existing sessions still connect")
     func refusedSession() async throws {
         // Each sample of the memory resets the flag, so the attempt may have to be repeated.
         try await TestBroker.run(.test { $0.memoryMark = .off }) { broker in

@@ -15,7 +15,7 @@ struct UploadBudgetTests {
         #expect(budget.reservedBytes == 70)
     }
 
-    @Test("a packet that is larger than the whole budget is granted when no other upload is")
+    @Test("a packet larger than the whole upload budget is granted memory once no other upload holds any")
     func oversized() {
         var budget = UploadBudget()
         #expect(budget.request(self.keys[0], size: 10, limit: 100) == [self.keys[0]])
@@ -23,7 +23,7 @@ struct UploadBudgetTests {
         #expect(budget.release(self.keys[0], limit: 100) == [self.keys[1]])
     }
 
-    @Test("an upload that is released while it waits gives its place to the next one")
+    @Test("if an upload is cancelled while it waits for memory, the next waiting upload takes its place")
     func leaving() {
         var budget = UploadBudget()
         for (key, size) in zip(self.keys, [60, 60, 10]) { _ = budget.request(key, size: size, limit: 100) }
@@ -31,7 +31,9 @@ struct UploadBudgetTests {
         #expect(budget.waitingCount == 0 && budget.reservedBytes == 70)
     }
 
-    @Test("uploads that have yielded keep at most half of the budget, and all of them can still finish")
+    @Test(
+        "uploads that give back part of their memory keep at most half of the upload budget, and can all still finish"
+    )
     func yielding() {
         var budget = UploadBudget()
         for key in self.keys[..<2] { _ = budget.request(key, size: 90, limit: 100) }
@@ -57,14 +59,14 @@ struct UploadBudgetTests {
         }.last
     }
 
-    @Test("while others wait, a fast upload continues, a slow one yields, and a trickle counts as stopped")
+    @Test("while other uploads wait for memory, an upload is classified by its speed as continuing, slow or stopped")
     func speeds() {
         #expect(self.verdict(bytesPerReview: 150_000) == .continues)
         #expect(self.verdict(bytesPerReview: 5_000) == .isSlow)
         #expect(self.verdict(bytesPerReview: 1_100) == .hasStopped)
     }
 
-    @Test("an upload never counts as stopped if nobody waits or the broker is not reading it")
+    @Test("an idle upload does not count as stopped if no other upload waits or the broker has paused reading")
     func blameless() {
         #expect(self.verdict(bytesPerReview: 0, othersWait: false) == .continues)
         #expect(self.verdict(bytesPerReview: 0, isStalled: true) == .isSlow)

@@ -38,7 +38,7 @@ struct RetainedLevelTests {
     }
 
     @Test(
-        "browsing retained topics hides a level with 20 deleted topics, and finds a topic that follows 10,000 deleted"
+        "browsing retained topics hides a level with only 20 deleted topics, and finds a topic after 10,000 tombstones"
     )
     func deleted() {
         let store = RetainedStore()

@@ -51,7 +51,7 @@ struct RoutingOnlyReaderTests {
         #expect(!RoutingTable(readers: 1, seed: 1).applyAtOnce(short))
     }
 
-    @Test("a single-copy routing table uses half the memory of one with two copies")
+    @Test("a single-copy routing table uses half as much memory as a routing table with two copies")
     func memory() {
         let two = RoutingTable(readers: 1, seed: 1)
         let one = RoutingTable.onlyReader(seed: 1)

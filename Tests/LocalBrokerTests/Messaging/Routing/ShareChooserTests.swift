@@ -138,7 +138,7 @@ struct ShareChooserTests {
     }
 
     @Test(
-        "with the hash share strategy, all nodes pick the same node for a key, and nodes with more members get more"
+        "with the hash share strategy, all nodes send a key to the same node, chosen in proportion to its member count"
     )
     func hash() {
         let members: [UInt32] = [2, 4, 10]

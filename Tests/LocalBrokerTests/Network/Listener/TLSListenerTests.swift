@@ -85,7 +85,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a listener that asks for client certificates refuses invalid ones, and a missing one only if it is required",
+        "a TLS listener refuses an invalid client certificate, and a missing certificate only if it is set to required",
         arguments: [
             (.none, .nothing, true, nil), (.none, .valid, true, nil),
             (.optional, .nothing, true, nil), (.optional, .valid, true, "meter 7"),
@@ -258,7 +258,7 @@ struct TLSListenerTests {
         return name
     }
 
-    @Test("reloaded certificates apply to new connections, invalid ones are ignored, and clients stay connected")
+    @Test("a TLS reload applies a valid certificate to new connections and ignores an invalid one, without disconnects")
     func reload() async throws {
         try await TestCertificates.runBroker { certificates, broker in
             let established = try await broker.connect("a", prepare: TestTransport.tls())
@@ -290,7 +290,7 @@ struct TLSListenerTests {
     // MARK: Hostile clients
 
     @Test(
-        "a TLS listener closes a connection that sends non-TLS data, counts one failure, and still serves clients",
+        "a connection that sends non-TLS data to a TLS listener is closed and counted, without affecting other clients",
         arguments: ["\u{10}\u{0C}\u{0}\u{4}MQTT", "GET / HTTP/1.1\r\n\r\n", String(repeating: "\u{16}", count: 5000)]
     )
     func garbage(text: String) async throws {

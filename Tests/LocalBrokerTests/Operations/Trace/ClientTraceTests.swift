@@ -25,7 +25,7 @@ struct ClientTraceTests {
         #expect(trace.isWanted(now: start + .seconds(14)) && !trace.isWanted(now: start + .seconds(16)))
     }
 
-    @Test("at the maximum number of client traces, a new trace is refused until one that nobody reads has timed out")
+    @Test("at the maximum number of client traces, a new trace is refused until an unread trace has timed out")
     func few() {
         let start = NIODeadline.uptimeNanoseconds(10_000_000_000)
         let traces = ClientTraces()

@@ -176,7 +176,10 @@ struct ConnectTests {
         }
     }
 
-    @Test("packets that arrive byte by byte are understood", arguments: [ProtocolVersion.v31, .v311, .v5])
+    @Test(
+        "the broker responds correctly to packets that arrive one byte at a time",
+        arguments: [ProtocolVersion.v31, .v311, .v5]
+    )
     func byteByByte(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client(version)
@@ -192,7 +195,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("packets that arrive in two parts are understood wherever the split falls")
+    @Test("the broker responds correctly to packets that arrive in two parts, wherever the split falls")
     func splitInTwo() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")

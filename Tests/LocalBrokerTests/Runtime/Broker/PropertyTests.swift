@@ -247,7 +247,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("a client whose will is for a topic below $SYS is refused")
+    @Test("a client is refused as not authorized if its will topic is under $SYS")
     func systemWill() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client()

@@ -58,7 +58,7 @@ struct DecisionPoolTests {
         return self.events.all
     }
 
-    @Test("if one address fills the pool of access decisions, requests from other addresses evict its newest requests")
+    @Test("if one address fills the pool of access decisions, its newest requests are evicted for other addresses")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }

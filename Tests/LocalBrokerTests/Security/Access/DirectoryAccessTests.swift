@@ -271,7 +271,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("if retained sources are checked, a retained message is withheld once its publisher may no longer publish it")
+    @Test("with checksRetainedSource, a retained message is withheld once its publisher loses permission for the topic")
     func retainedSource() async throws {
         try await self.run { configuration, _ in
             configuration.access.checksRetainedSource = true

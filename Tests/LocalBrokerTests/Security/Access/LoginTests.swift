@@ -26,7 +26,10 @@ struct LoginTests {
         }
     }
 
-    @Test("with a password file a client without credentials is refused", arguments: [ProtocolVersion.v311, .v5])
+    @Test(
+        "if a password file is configured, a client without credentials is refused",
+        arguments: [ProtocolVersion.v311, .v5]
+    )
     func anonymous(version: ProtocolVersion) async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(.access(passwords: files.writePasswords("alice"))) { broker in
@@ -309,7 +312,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a client that disconnects during authentication cancels it and leaves no session")
+    @Test("if a client disconnects during authentication, the authenticator is cancelled and no session remains")
     func abandoned() async throws {
         let isCalled = Mutex(false)
         let isCancelled = Mutex(false)

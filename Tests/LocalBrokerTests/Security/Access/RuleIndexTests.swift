@@ -40,7 +40,10 @@ struct RuleIndexTests {
         }
     }
 
-    @Test("indexed ACL rules decide like scanned ones, with deny rules, patterns and $ topics", arguments: 2...10)
+    @Test(
+        "ACL rules give the same decisions with and without an index, including deny rules, patterns and $ topics",
+        arguments: 2...10
+    )
     func aclRules(seed: Int) throws {
         var samples = Samples(generator: SplitMix64(seed: UInt64(seed)))
         let lines = (0..<seed * 15).map { _ in
@@ -63,7 +66,10 @@ struct RuleIndexTests {
         }
     }
 
-    @Test("a search of an indexed list offers every filter that covers or overlaps the query", arguments: 1...5)
+    @Test(
+        "searching an indexed filter list returns every filter that covers or overlaps the queried filter",
+        arguments: 1...5
+    )
     func candidates(seed: Int) {
         var samples = Samples(generator: SplitMix64(seed: UInt64(seed)))
         // The longest prefix is deeper than the search descends.
@@ -85,7 +91,10 @@ struct RuleIndexTests {
         }
     }
 
-    @Test("of many ordered rules, the first one that applies decides", arguments: 1...5)
+    @Test(
+        "in a long list of ordered access rules, the first rule that applies determines the decision",
+        arguments: 1...5
+    )
     func orderedRules(seed: Int) {
         var samples = Samples(generator: SplitMix64(seed: UInt64(seed)))
         let patterns = (0..<80).map { _ in samples.orderedRule() }
@@ -109,7 +118,7 @@ struct RuleIndexTests {
         }
     }
 
-    @Test("a list with an invalid filter matches the same topics after it has been indexed")
+    @Test("an indexed filter list that contains an invalid filter still matches topics against that filter")
     func invalidFilter() {
         let list = FilterList((0..<50).map { Array("a/\($0)".utf8) } + [Array("a/#x".utf8)])
         let isMatch = Array("a/other".utf8).withUnsafeBytes { list.match($0) }
@@ -117,7 +126,7 @@ struct RuleIndexTests {
     }
 
     @Test(
-        "a search of 5,000 filters compares only a few of them",
+        "searching an indexed list of 5,000 topic filters compares at most 16 of them",
         arguments: ["plant/7/tag27", "plant/+/other", "x/#"]
     )
     func comparisons(query: String) {

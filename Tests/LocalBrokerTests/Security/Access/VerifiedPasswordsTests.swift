@@ -31,9 +31,7 @@ struct VerifiedPasswordsTests {
         #expect(!cache.contains([1], for: []))
     }
 
-    @Test(
-        "a node accepts a password that a peer has verified, but passes that result on only after a local login"
-    )
+    @Test("a node accepts a password that a peer has verified, but announces it to peers only after a local login")
     func sharing() {
         let (first, second) = (VerifiedPasswords(), VerifiedPasswords())
         first.insert([1], for: [self.hash])

@@ -71,7 +71,7 @@ struct FanOutTests {
     }
 
     @Test(
-        "a message with few subscribers overtakes a queued fan-out, unless it has the same publisher or is a will"
+        "a message with few subscribers overtakes a queued fan-out, except a will or a message from the same publisher"
     )
     func overtaking() async throws {
         try await Self.run { shard, publisher, other in

@@ -53,7 +53,10 @@ struct ManyFiltersTests {
         }
     }
 
-    @Test("finishing or removing 5,000 retained deliveries moves fewer than 5,000 others", arguments: [true, false])
+    @Test(
+        "finishing or removing 5,000 pending retained deliveries moves fewer than 5,000 list entries in total",
+        arguments: [true, false]
+    )
     func moves(isRemoved: Bool) {
         let filters = (0..<5_000).map { Array("tag\($0)".utf8) }
         var deliveries = RetainedDeliveries(filters.map { self.delivery($0, identifier: 0) })
@@ -67,7 +70,7 @@ struct ManyFiltersTests {
         #expect(deliveries.slotCount == 0)
     }
 
-    @Test("a slow session's filters are derived again only after its subscriptions have changed")
+    @Test("the filters for which a slow session causes backpressure are recomputed only when its subscriptions change")
     func unchangedFilters() {
         var inputs = self.inputs(filters: ["a", "b"], readsAll: true)
         var pressured = PressuredSubscriptions()
@@ -79,7 +82,7 @@ struct ManyFiltersTests {
         #expect(pressured.listed == [PressuredFilter(.slow, filter: Array("b".utf8))])
     }
 
-    @Test("a slow session with restricted access lists its new topics without deriving its filters again")
+    @Test("a slow session with restricted read access adds topics to its backpressure list without recomputing filters")
     func restrictedSession() {
         let inputs = self.inputs(filters: ["a/+"], readsAll: false)
         var pressured = PressuredSubscriptions()
@@ -92,7 +95,7 @@ struct ManyFiltersTests {
         #expect(pressured.listed.map(\.filter) == [Array("a/1".utf8), Array("a/2".utf8)])
     }
 
-    @Test("wildcards that match no retained topic are searched in turns, with pauses for the loop's sockets")
+    @Test("a retained message search for many wildcard filters without matches is spread over several event loop turns")
     func turns() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let shard = broker.shards[0]

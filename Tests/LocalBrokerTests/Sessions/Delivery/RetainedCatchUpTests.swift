@@ -121,7 +121,9 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("a subscriber that receives an outdated retained message after the current one gets the current one again")
+    @Test(
+        "a subscriber that gets an outdated retained message after the current message gets the current message again"
+    )
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)
@@ -144,7 +146,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == nil)
     }
 
-    @Test("a subscriber does not receive a presumed retained will that its client's node refutes five seconds later")
+    @Test("a retained will for an unreachable client is not delivered if the client is reported connected 5 s later")
     func lateRefutation() throws {
         let bench = try Bench()
         bench.repairWill(epoch: 8, counter: 2, isPresumed: true)
@@ -162,7 +164,7 @@ struct RetainedCatchUpTests {
         try bench.expect(["a", "b"], afterSeconds: 3)
     }
 
-    @Test("recording a retained message in a session's ledger does not cover another payload with the same timestamp")
+    @Test("a session's ledger distinguishes retained messages that have the same timestamp but different payloads")
     func equalTimestampsInLedger() {
         let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
         var state = SessionState()
@@ -209,7 +211,7 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == "stored")
     }
 
-    @Test("the retained will of a client's older connection is not delivered, but that of its latest connection is")
+    @Test("a retained will is delivered only if it belongs to its client's latest connection")
     func supersededWill() throws {
         let bench = try Bench()
         bench.publish("online", counter: 2)

@@ -17,9 +17,7 @@ struct ReceiptFingerprintTests {
         return set
     }
 
-    @Test(
-        "if a client reconnects and completes a new QoS 2 exchange, the old ones that it did not resume are abandoned"
-    )
+    @Test("once a reconnected client completes a new QoS 2 exchange, exchanges that it has not resumed are abandoned")
     func abandonedAfterRelease() {
         var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
         fingerprints.onConnected()

@@ -38,7 +38,7 @@ struct ConnectionLogTests {
         #expect(clients == [1, 4, 5])
     }
 
-    @Test("a replaced connection's will is published only if that connection was still active after it was replaced")
+    @Test("a replaced connection's will is published only if data arrived on that connection after its replacement")
     func registry() {
         let registry = WillRegistry()
         let old = self.connection(1, 10)
@@ -105,7 +105,7 @@ struct ConnectionLogTests {
     }
 
     @Test(
-        "a merge drops a presumed will only if the only peer that this node has lost had adopted the session from it",
+        "a session merge drops a will published during a partition only if the sole lost peer had adopted the session",
         arguments: ["adopted", "other peer", "several lost", "other primary", "resumed", "proven"]
     )
     func mergedFromLostPeer(variant: String) throws {

@@ -39,7 +39,7 @@ struct WillOrderingTests {
     }
 
     @Test(
-        "a migrating session drops a queued will only if the will was superseded before the last marker arrived",
+        "a migrating session drops a queued will only if the will was superseded before the last cutover marker",
         arguments: [false, true]
     )
     func migrating(isSupersededEarly: Bool) async throws {
