@@ -247,7 +247,7 @@ struct ClusterServiceTests {
     }
 
     @Test(
-        "a node stops waiting for its first sync before the timeout if it has no peer, but completes it if it has one",
+        "only a node without peers ends its wait for the first sync early",
         .timeLimit(.minutes(5))
     )
     func alone() async throws {
@@ -289,7 +289,9 @@ struct ClusterServiceTests {
         for node in [a, b] { await node.stop() }
     }
 
-    @Test("peers detect a killed node by its link, and after a restart it gets their routes and retained messages")
+    @Test(
+        "a killed node is detected through its link, and gets its peer's routes and retained messages after a restart"
+    )
     func restart() async throws {
         // Gossip would take hours to notice the failure, so only the link can detect it.
         var profile = GossipProfile.lan

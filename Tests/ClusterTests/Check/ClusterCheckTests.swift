@@ -81,7 +81,7 @@ struct ClusterCheckTests {
         #expect(check.findings == [.table(of: "a", at: "b", replica: old, own: Self.table(of: "a"))])
     }
 
-    @Test("a cluster check accepts a peer's copy of a subscription table once the original is reported at that version")
+    @Test("a cluster check accepts a subscription table copy whose version the table's node confirms in a later round")
     func busyTable() {
         // In the first round, the table replicas are newer than the table that node a reports. In the second round,
         // node a also lists the state that those replicas had.
@@ -207,7 +207,7 @@ struct ClusterCheckTests {
         )
     }
 
-    @Test("a cluster check reports a node that lacks an in-sync replica, until it has one")
+    @Test("a cluster check reports a node without an in-sync replica, unless the replica is in sync in a later round")
     func withoutReplicaNode() {
         var reports = Self.reports()
         reports["b"]?.lacksReplica = true

@@ -7,7 +7,7 @@ import Testing
 struct ClusterConditionTests {
     private let start = NIODeadline.uptimeNanoseconds(1)
 
-    @Test("a node without an in-sync replica considers the cluster unhealthy only if it had one before")
+    @Test("a node without an in-sync replica considers the cluster unhealthy only if a replica was in sync before")
     func replication() {
         var core = FailoverCore()
         var health: [Bool] = []

@@ -23,7 +23,7 @@ struct EarlyAdoptionTests {
 
     // MARK: FailoverCore
 
-    @Test("the newer of two promoted replicas wins, unless there are several replica nodes and one has proof of death")
+    @Test("of two promoted replicas, the newer wins, but with several replica nodes, proof of the primary's death wins")
     func admission() {
         var core = FailoverCore()
         func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {

@@ -69,7 +69,9 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a member that fails after a new node joins counts as replaced by it only if three or more were running")
+    @Test(
+        "if a member fails after a new node joins, the new node replaces it only if at least three members were running"
+    )
     func laterFailure() {
         func choice(
             peers: Set<String>,

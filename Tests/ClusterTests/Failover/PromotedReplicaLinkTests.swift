@@ -74,7 +74,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "migration is notified when a promoted replica stops because its primary is alive, but not when it finishes",
+        "the migration layer is notified if a promoted replica stops because its primary is alive, not if it finishes",
         arguments: [true, false]
     )
     func hostHearsFirst(isDone: Bool) async throws {
@@ -85,7 +85,7 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test(
-        "if a promoted replica lacks some of its primary's routes, peers keep them unless the primary is proven dead",
+        "peers keep a primary's routes that its promoted replica lacks, unless the primary is proven dead",
         arguments: [true, false]
     )
     func primaryRoutes(isPrimaryDead: Bool) async throws {

@@ -32,7 +32,7 @@ struct PromotionOrderTests {
         #expect(order.isNext(for: self.primary) { _ in true })
     }
 
-    @Test("the promotion order survives a restart of the primary")
+    @Test("the order in which replica nodes promote their replicas is kept when the primary restarts")
     func restarted() {
         var order = self.order(at: "b")
         order.onReplicaNodes([], of: NodeID(name: "owner", epoch: 8))

@@ -82,7 +82,7 @@ struct ConnectionRelayTests {
     }
 
     @Test(
-        "if a client reconnects to a peer soon after connecting to this node, this node announces the new connection",
+        "if a client moves to a peer soon after connecting to a node, that node announces the client's new connection",
         arguments: [1, 60]
     )
     func replacement(seconds: Int) {

@@ -28,7 +28,7 @@ struct LinkFailuresTests {
         )
     }
 
-    @Test("each kind of link error increments one counter, and a graceful close increments none")
+    @Test("each kind of link error increments exactly one failure counter, and a graceful close is not counted")
     func kinds() {
         let codes: [(LinkError.Code, String?)] = [
             (.closedByPeer, nil), (.handshake, "handshake"), (.notALink, "strangers"), (.publicAddress, "strangers"),

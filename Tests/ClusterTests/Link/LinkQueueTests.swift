@@ -120,7 +120,7 @@ struct LinkQueueTests {
     }
 
     @Test(
-        "a congested link queue drops its oldest QoS 0 messages, keeps QoS 1, and recovers when the peer acknowledges"
+        "a congested link queue drops its oldest QoS 0 messages but no QoS 1 messages"
     )
     func bounds() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 1_000_000, messagesMax: 100, batchBytes: 26))
@@ -279,7 +279,7 @@ struct LinkQueueTests {
     }
 
     @Test(
-        "a broken link is retried at once and then with backoff, and a refused reconnect proves that the peer is dead"
+        "a broken link is retried with backoff, and a refused reconnection proves that the peer is dead"
     )
     func reconnecting() {
         var generator = SplitMix64(seed: 1)

@@ -188,7 +188,7 @@ struct LaggingPeerTests {
     }
 
     @Test(
-        "if a lagging peer's marker reaches only the destination of a migration, the destination requests it again"
+        "a migration's destination requests a lagging peer's marker again if the source has not received that marker"
     )
     func earlyMarker() {
         var core = self.core("b", knowing: ["a", "x"])
@@ -252,7 +252,7 @@ struct LaggingPeerTests {
         #expect(core.onLinkUp("x", now: self.now).contains(.send(markerRequest, to: "x")))
     }
 
-    @Test("a migration stops waiting for a lagging peer's marker if the source forwards the backlog without one")
+    @Test("a migration stops waiting for a lagging peer's marker if the source forwards the backlog without the marker")
     func noMarker() {
         var (core, number, _) = self.destination()
         #expect(
@@ -438,7 +438,9 @@ struct LaggingPeerTests {
         #expect(actions.contains(.send(end, to: "b")) == !isProven)
     }
 
-    @Test("if a session migrates twice while a peer lags, that peer's second marker is requested only after the first")
+    @Test(
+        "if a session migrates twice while a peer lags, the second marker is requested only after the first has arrived"
+    )
     func migratesAgain() {
         var (core, number, _) = self.destination()
         _ = core.onKnown("c", epoch: 7, now: self.now)

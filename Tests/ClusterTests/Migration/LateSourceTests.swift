@@ -181,7 +181,9 @@ struct LateSourceTests {
         #expect(core.outgoing.count == 1)
     }
 
-    @Test("when a claimant that was declared dead returns, the source cancels its claim unless it has sent it again")
+    @Test(
+        "when a claimant that was declared dead returns, the source cancels the claim unless the claimant has resent it"
+    )
     func repeatsRequestEarly() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)

@@ -121,7 +121,7 @@ struct MigrationCoreTests {
         #expect(actions == expected)
     }
 
-    @Test("if a migration's source is declared dead and then returns, the destination tells it the claim is cancelled")
+    @Test("if a migration's source returns after being declared dead, the destination sends it a claim cancellation")
     func cancelsAbandonedClaims() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)

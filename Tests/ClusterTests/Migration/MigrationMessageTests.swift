@@ -126,7 +126,7 @@ struct MigrationMessageTests {
         }
     }
 
-    @Test("a long migration message body is split into parts, and an empty body is one part")
+    @Test("a long migration message body is split into several parts, and an empty body is sent as one empty part")
     func parts() {
         #expect(MigrationMessage.parts(of: ByteBuffer()) == [ByteBuffer()])
         let whole = ByteBuffer(repeating: 1, count: MigrationMessage.partBytes + 1)

@@ -191,7 +191,7 @@ struct UnresponsiveHolderTests {
         )
     }
 
-    @Test("when a peer lists its clients, the client location table drops that peer from the entries of other clients")
+    @Test("when a peer lists its clients, the client location table forgets that any other client was on that peer")
     func census() throws {
         var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }

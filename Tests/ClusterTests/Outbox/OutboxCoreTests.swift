@@ -16,7 +16,7 @@ struct OutboxCoreTests {
         #expect(progress.isFinished)
     }
 
-    @Test("an outbox segment is redirected again whenever a missing member returns, and kept until none is missing")
+    @Test("an outbox segment is kept while any member is missing, and is redirected again whenever a member returns")
     func gaps() {
         var progress = SegmentProgress(for: self.member, .abandoned)
         for gaps: Set<SegmentProgress.Gap> in [[.member("c")], [.recoveredMember("c")], []] {

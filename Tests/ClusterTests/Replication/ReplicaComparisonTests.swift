@@ -145,7 +145,9 @@ struct ReplicaComparisonTests {
         #expect(try receiver.onMessage(message) == .response(.none(.missingBatch)))
     }
 
-    @Test("a comparison that finds a difference invalidates the replica, unless it compared an earlier generation")
+    @Test(
+        "a replica is invalidated if a comparison finds a difference, unless the comparison is of an earlier generation"
+    )
     func difference() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         var earlier = try Self.page([])

@@ -129,7 +129,9 @@ struct ReplicaPlacementTests {
         }
     }
 
-    @Test("as a replica node, an unresponsive member is the last choice, and one low on disk space is skipped for 30 s")
+    @Test(
+        "a primary chooses an unresponsive member last for its replica, and skips a member low on disk space for 30 s"
+    )
     func failed() {
         var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)

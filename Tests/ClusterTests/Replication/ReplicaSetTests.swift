@@ -101,7 +101,7 @@ struct ReplicaSetTests {
         #expect(test.replicaNodes.onMembers([member], now: now) == [])
     }
 
-    @Test("if a primary that requires a replica loses it, acknowledgements wait until a new replica is in sync")
+    @Test("if a primary requires a replica and loses its replica node, acknowledgements wait for a new in-sync replica")
     func waitingAlone() throws {
         var test = self
         let now = Self.start

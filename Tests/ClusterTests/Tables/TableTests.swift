@@ -228,7 +228,7 @@ struct TableTests {
         #expect(RetainedSync.differingBuckets(own: [1, 2, 3], theirs: [1, 0, 0]) == [1, 2])
     }
 
-    @Test("a node does not repeat its request for a peer's retained messages while it is sending its own to that peer")
+    @Test("a node does not request a peer's retained messages again while still sending retained messages to that peer")
     func retainedEcho() {
         var sync = RetainedSync()
         let requested = (0..<13).filter { heartbeat in

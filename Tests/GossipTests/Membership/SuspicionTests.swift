@@ -152,7 +152,7 @@ struct RefutedSuspicionTests {
 struct BroadcastQueueTests {
     private func bytes(_ count: Int, _ value: UInt8) -> [UInt8] { [UInt8](repeating: value, count: count) }
 
-    @Test("a newer gossip broadcast about a member replaces the queued one")
+    @Test("a new gossip broadcast about a member replaces the queued broadcast about that member")
     func replace() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("a"), self.bytes(10, 1))
@@ -162,7 +162,7 @@ struct BroadcastQueueTests {
     }
 
     @Test(
-        "a new gossip broadcast about a member replaces the queued one, however often that one has been sent"
+        "a new gossip broadcast replaces a queued broadcast about the same member, regardless of its send count"
     )
     func replaceOneOfMany() {
         var queue = BroadcastQueue()

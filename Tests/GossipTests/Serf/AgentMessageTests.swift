@@ -171,7 +171,9 @@ struct AgentIntentTests {
 
 @Suite("Two nodes with the same name")
 struct AgentConflictTests {
-    @Test("a node gives the same response as a Serf agent to a name conflict query from either of the two rival nodes")
+    @Test(
+        "a node responds as a Serf agent does to a name conflict query from either of the two nodes that use the name"
+    )
     func responses() {
         var node = Neighbour()
         let holder = node.hear(Captured.holderQuery).filter { $0.hex.hasPrefix("05") }

@@ -204,7 +204,7 @@ struct SeenMessagesTests {
         seen.insert(.init(time: time, id: id))
     }
 
-    @Test("a repeated Serf message counts as already seen, but another with the same Lamport time is new")
+    @Test("a repeated Serf message counts as already seen, but a different message with the same Lamport time does not")
     func once() {
         var seen = SeenMessages()
         #expect(Self.isNew(&seen, 5, 1))

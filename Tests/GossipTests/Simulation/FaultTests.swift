@@ -30,7 +30,7 @@ struct FaultTests {
         }
     }
 
-    @Test("no member is suspected when UDP is blocked but TCP works", arguments: [2, 5])
+    @Test("gossip suspects no member of failure when UDP is blocked but TCP works", arguments: [2, 5])
     func datagramsBlocked(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)

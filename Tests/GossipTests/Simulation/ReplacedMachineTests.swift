@@ -78,7 +78,7 @@ struct ReplacedMachineTests {
     }
 
     @Test(
-        "if a replaced machine returns while its replacement is stalled, only one keeps running, and peers list it",
+        "if a replaced machine returns while its replacement is stalled, peers list the single machine that survives",
         arguments: 1...3 as ClosedRange<UInt64>,
         [4, 15] as [Int64]
     )

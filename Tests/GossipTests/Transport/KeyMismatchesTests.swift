@@ -11,7 +11,7 @@ struct KeyMismatchesTests {
         try #require(NodeAddress(literal: host, port: 7_946))
     }
 
-    @Test("a member assumes that its cluster key is wrong if two nodes have another key, but not if only one does")
+    @Test("a member assumes that its cluster key is wrong only once two other nodes respond with a different key")
     func majority() throws {
         var mismatches = KeyMismatches(now: self.start)
         mismatches.onMismatchedResponse(from: try self.address("10.0.0.1"), now: self.start)
@@ -22,7 +22,9 @@ struct KeyMismatchesTests {
         #expect(!mismatches.isRejected(hasJoined: true, now: self.start + TimeAmount.minutes(2)))
     }
 
-    @Test("if a seed starts late with another cluster key, a new node assumes its own is wrong until the seed connects")
+    @Test(
+        "if a late seed has another cluster key, a new node assumes that its own key is wrong until the seed connects"
+    )
     func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)

@@ -14,7 +14,7 @@ struct KeyRingTests {
         #expect((key != nil) == [16, 24, 32].contains(count))
     }
 
-    @Test("a key can be added to the key ring, made primary, and removed unless it is primary")
+    @Test("a key ring can be rotated to a new primary key, and refuses to remove its current primary key")
     func rotation() throws {
         let (old, new) = (try Self.key(1), try Self.key(2))
         var ring = KeyRing(old)

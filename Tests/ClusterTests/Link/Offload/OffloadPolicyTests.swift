@@ -46,7 +46,7 @@ struct OffloadPolicyTests {
         #expect(Set(counts.dropFirst()) == [3 * loops])
     }
 
-    @Test("an event loop with too many unfinished offloaded link jobs gets no more until it finishes one")
+    @Test("an event loop with too many unfinished link jobs is given no further job until it has finished a job")
     func stalledLoops() {
         var rotation = WorkerRotation(loops: 3)
         let first: [Int] = (0..<100).map { _ in rotation.next() }

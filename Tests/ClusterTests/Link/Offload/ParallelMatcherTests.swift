@@ -76,7 +76,7 @@ struct ParallelMatcherTests {
     }
 
     @Test(
-        "parallel topic matching applies its limit on matched routes to a whole group of link frames, not to each one"
+        "parallel topic matching shares one limit on matched routes among all link frames in a group"
     )
     func routeLimit() async throws {
         try await self.run(routes: UInt32(RoutedBatch.routesMax / 64)) { workers in

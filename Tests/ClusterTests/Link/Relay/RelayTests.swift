@@ -305,7 +305,9 @@ private final class ResponseCollector: ChannelInboundHandler, Sendable {
 
 @Suite("Which relay is asked")
 struct RelayChoiceTests {
-    @Test("a node asks possible link relays in name order, three at a time, wrapping around")
+    @Test(
+        "a node that needs a link relay asks the next three members in name order after each failed direct connection"
+    )
     func order() {
         var choice = RelayChoice()
         let names = ["b", "c", "d", "e"]

@@ -64,7 +64,7 @@ struct LinkSecurityTests {
         #expect(try self.source("::ffff:203.0.113.1") == self.source("203.0.113.1"))
     }
 
-    @Test("link failures are logged once a minute per address, with the count since the previous line")
+    @Test("link failures are logged once a minute per address, with the number of failures since the last log line")
     func failureLog() {
         var log = FailureLog()
         let start = NIODeadline.uptimeNanoseconds(1)

@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("if gossip declares a responsive member dead, its link stays up only if it is reported alive again in time")
+    @Test("if gossip declares a responsive member dead, the link stays up only if gossip soon reports the member alive")
     func defersDeath() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)

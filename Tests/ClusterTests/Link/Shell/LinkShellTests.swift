@@ -372,7 +372,9 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("after briefly considering a peer gone, a node restores the routes to it and loses none of its messages")
+    @Test(
+        "after briefly considering a peer gone, a node restores the peer's routes and loses none of the peer's messages"
+    )
     func unseenPeer() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in hub.ownTableChanged([TableChange(filter: Array("t".utf8), interest: 2)]) }

@@ -203,7 +203,7 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("the message that announces the bypass of a peer has a fixed encoding, and an unknown step in it is rejected")
+    @Test("the message that announces the bypass of a peer has a fixed encoding, and an unknown step code is rejected")
     func encoding() throws {
         let message = MigrationMessage.bypass(BypassMessage(.request, 7, node: "c"))
         #expect(message.encode() == ByteBuffer(bytes: [31, 7, 3, 1, 99]))

@@ -194,7 +194,7 @@ struct PagingTests {
     }
 
     @Test(
-        "if the source dies during a paged queue transfer, the destination drops the pages and does not resume it",
+        "if the source dies during a paged queue transfer, the destination drops the pages and abandons the transfer",
         arguments: 1...8
     )
     func death(step: Int) {
