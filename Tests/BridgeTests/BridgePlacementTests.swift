@@ -68,9 +68,7 @@ struct PlacementDriver {
 
 @Suite("Placement of a bridge")
 struct BridgePlacementTests {
-    @Test(
-        "the node that stores a bridge's session gets the first turn to start it, and the others follow in name order"
-    )
+    @Test("nodes take turns to start a bridge: first the node that stores its session, then the others in name order")
     func turns() {
         let rows: [(PlacementReport, [String: PlacementReport?], Int)] = [
             (.standby, [:], 0),
@@ -105,7 +103,7 @@ struct BridgePlacementTests {
     }
 
     @Test(
-        "a standby starts the bridge once the active node has been unresponsive for a minute, or has restarted",
+        "a standby node starts a bridge once the active node has restarted or been unresponsive for a minute",
         arguments: [false, true]
     )
     func outdatedReport(restarts: Bool) {
@@ -115,9 +113,7 @@ struct BridgePlacementTests {
         node.expect(.start, after: restarts ? 3 : 60, ["a": nil])
     }
 
-    @Test(
-        "after losing a bridge to another node, a node waits before restarting it, even if no peer reports running it"
-    )
+    @Test("a node that lost a bridge to a peer waits before restarting the bridge, even if no peer reports running it")
     func displaced() {
         var node = PlacementDriver()
         node.placement.onDisplaced(now: node.now)

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("What a node knows about other users of a bridge's remote session")
 struct PeerActivityTrackerTests {
-    @Test("a bridge assumes that an unreachable node cannot use its remote session if that node may not run the bridge")
+    @Test("a bridge assumes that its remote session is not used by an unreachable node that is barred from the bridge")
     func excluded() {
         var node = PlacementDriver()
         node.poll(["excluded": PlacementReport()])
@@ -64,7 +64,7 @@ struct PeerActivityTrackerTests {
         #expect(node.history.activity.isPeerUnreachable == !hasLeft)
     }
 
-    @Test("a bridge records that its remote session is also in use elsewhere if a peer runs the same bridge")
+    @Test("a node that runs a bridge detects a conflict if a peer reports running the same bridge")
     func duplicate() {
         var node = PlacementDriver(own: .active)
         node.poll(["a": .active])

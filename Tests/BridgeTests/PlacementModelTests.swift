@@ -179,7 +179,7 @@ struct PlacementModelTests {
     }
 
     @Test(
-        "a bridge runs on both sides of a network partition, on one node afterwards, and moves if that node dies",
+        "a bridge runs on one node after a network partition heals, and fails over when that node dies",
         arguments: UInt64(0)..<6
     )
     func failover(seed: UInt64) throws {

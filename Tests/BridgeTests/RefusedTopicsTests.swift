@@ -15,7 +15,9 @@ final class RefusedTopicsTests {
         self.topics.withholds(topic: [topic], payloadBytes: bytes, now: .distantPast + .seconds(seconds))
     }
 
-    @Test("after two messages on a topic cause disconnects, a bridge temporarily sends only smaller messages on it")
+    @Test(
+        "after two messages on a topic cause disconnects, a bridge temporarily withholds large messages on that topic"
+    )
     func pauses() {
         self.identify()
         #expect(!self.withholds())

@@ -167,7 +167,7 @@ struct ClientTests {
         }
     }
 
-    @Test("the client logs in with SCRAM, and fails with a wrong password or without MQTT 5")
+    @Test("the client's SCRAM login succeeds only with the correct password and MQTT 5")
     func scram() async throws {
         try await TemporaryDirectory.with { directory in
             let path = directory + "/passwords"

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The mailbox of a client", .timeLimit(.minutes(1)))
 struct MailboxTests {
-    @Test("a client's mailbox wakes its event loop 200,000 times without overflowing the stack")
+    @Test("posting 200,000 commands to a client's event loop, one at a time, does not overflow the stack")
     func wakes() {
         let loop = EmbeddedEventLoop()
         let mailbox = Mailbox(OfflineQueue(), on: loop)

@@ -30,7 +30,9 @@ struct PacketIDExhaustionTests {
         } while self.session.output.readableBytes > 0
     }
 
-    @Test("if messages use all packet identifiers, the client sends SUBSCRIBE as soon as one is acknowledged")
+    @Test(
+        "if messages use all packet identifiers, the client sends a pending SUBSCRIBE as soon as an identifier is free"
+    )
     mutating func request() {
         self.connect()
         self.send(65_536)
@@ -42,7 +44,9 @@ struct PacketIDExhaustionTests {
         #expect(self.queue.count == 1)
     }
 
-    @Test("if a SUBSCRIBE uses the last packet identifier, the client sends the next message as soon as one is free")
+    @Test(
+        "if a SUBSCRIBE takes the last packet identifier, the client's next message waits until an identifier is free"
+    )
     mutating func message() {
         self.connect()
         self.subscribe()

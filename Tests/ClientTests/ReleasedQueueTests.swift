@@ -38,7 +38,7 @@ struct ReleasedQueueTests {
     }
 
     @Test(
-        "the client reads the whole of a disk queue that an earlier release wrote",
+        "the client reads every message from a disk queue that an earlier release wrote",
         arguments: try TemporaryDirectory.names(Self.folder)
     )
     func released(version: String) async throws {
@@ -49,7 +49,7 @@ struct ReleasedQueueTests {
     }
 
     @Test(
-        "the client reads back the whole of a disk queue that the current build wrote",
+        "the client reads every message back from a disk queue that the current build wrote",
         .enabled(if: TestEnvironment.isFull)
     )
     func current() async throws {

@@ -100,7 +100,7 @@ struct SessionTests {
         }
     }
 
-    @Test("wherever a client's connection breaks, QoS 1 messages arrive at least once and QoS 2 exactly once, in order")
+    @Test("if a client's connection breaks at any byte, QoS 1 messages arrive at least once and QoS 2 exactly once")
     func breaks() throws {
         var complete = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
         let count = try complete.run()
@@ -116,7 +116,7 @@ struct SessionTests {
     }
 
     @Test(
-        "a QoS 2 publish fails if it expires before being resent, and the client sends PUBREL if the session resumed",
+        "a client's QoS 2 publish that expires before it is resent fails, and leaves no exchange open on the server",
         arguments: [false, true]
     )
     func expiredRetransmission(hasSession: Bool) throws {

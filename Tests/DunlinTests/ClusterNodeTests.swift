@@ -126,7 +126,7 @@ struct ClusterNodeTests {
         await node.stop()
     }
 
-    @Test("invalid settings are refused at startup, with a message that says what is expected")
+    @Test("a node refuses to start with invalid settings, and the error says what is expected")
     func wrongSettings() async {
         let wrong: [(String, (inout ClusterNodeConfiguration) -> Void)] = [
             ("invalid name 'two words'; expected up to 128", { $0.name = "two words" }),

@@ -31,7 +31,7 @@ struct ReplayServiceTests {
     }
 
     @Test(
-        "the failover replay of a peer's messages begins at the failed node's last confirmation to that peer",
+        "failover replay of a peer's messages starts just before the peer's last confirmation from the failed node",
         arguments: [(nil, 49_900), (50_500, 50_400), (44_000, 43_900), (1_000, 39_900)] as [(UInt64?, UInt64)]
     )
     func start(contact: UInt64?, expected: UInt64) {

@@ -45,7 +45,7 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("the HTTP authentication service's response decides a login according to the configured format")
+    @Test("an HTTP authentication response accepts or denies a login as the EMQX, go-auth or RabbitMQ format specifies")
     func responses() async throws {
         let rows: [(HTTPAuthFormat, Int, String, String)] = [
             (.emqx, 204, "", "accepted"),

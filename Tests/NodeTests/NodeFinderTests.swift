@@ -7,7 +7,7 @@ import Testing
 @Suite("How commands find their node")
 struct NodeFinderTests {
     @Test(
-        "the control socket setting accepts an absolute path, a folder, or off",
+        "the control socket setting accepts an absolute file or folder path or 'off', and refuses other values",
         arguments: [
             ("/a/b.sock", .path("/a/b.sock")), ("/a/", .folder("/a")), ("off", .off), ("a.sock", nil), ("", nil),
             ("/", nil), ("/" + String(repeating: "a", count: 103), nil),

@@ -51,7 +51,7 @@ struct ReplicaOptionsTests {
         #expect(try NodeOptions.parse(["--join", "10.0.0.2", "--replicas", "0"]).configuration.replicaCount == 0)
     }
 
-    @Test("a node with replication but no data directory stores in memory, and shows no storage in its status")
+    @Test("a node with replication but no data directory uses in-memory storage, which its status does not show")
     func memory() throws {
         let node = try NodeOptions.parse(["--replicas", "1"]).configuration
         let configuration = node.brokerConfiguration(defaultName: "")

@@ -14,13 +14,13 @@ struct StopRequestsTests {
         return requests
     }
 
-    @Test("a stop signal makes a starting node exit at once if no other node knows of the node yet")
+    @Test("a stop signal makes a starting node exit at once if the node is not yet known to any peer")
     func starting() {
         var requests = StopRequests()
         #expect(requests.onSignal(now: Self.seconds(1)) == .exit)
     }
 
-    @Test("the first signal starts a graceful stop, the second ends the drain, and the third ends the process")
+    @Test("successive stop signals escalate from a graceful stop to ending the drain and then to exiting at once")
     func inTurn() {
         var requests = Self.known
         #expect(requests.onSignal(now: Self.seconds(1)) == .stop)

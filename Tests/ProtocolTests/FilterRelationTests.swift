@@ -12,7 +12,7 @@ struct FilterRelationTests {
     }
 
     @Test(
-        "a filter covers another only if it matches all of the other's topics",
+        "topic filter A covers filter B if and only if A matches every topic that B matches",
         arguments: [
             ("#", "#", true), ("#", "a/b", true), ("#", "+/#", true), ("+/#", "#", true), ("a/#", "a", true),
             ("a/#", "a/#", true), ("a/#", "a/b/#", true), ("a/+", "a/b", true), ("a/+", "a/+", true), ("a", "a", true),
@@ -29,7 +29,7 @@ struct FilterRelationTests {
     }
 
     @Test(
-        "two filters overlap only if some topic matches both",
+        "two topic filters overlap if and only if some topic matches both",
         arguments: [
             ("#", "a", true), ("#", "$a", false), ("+/b", "a/+", true), ("a/#", "a", true), ("a/#", "b/#", false),
             ("a/+", "a/b/c", false), ("+/#", "$a/b", false), ("$a/+", "$a/b", true), ("+", "$a", false),

@@ -34,7 +34,7 @@ struct AddressRuleTests {
     }
 
     @Test(
-        "loopback and link-local addresses are distinguished from other private ones",
+        "loopback and link-local addresses are classified separately from other private addresses",
         arguments: [
             ("127.8.9.1", .loopback), ("::1", .loopback), ("::ffff:127.0.0.1", .loopback), ("169.254.1.1", .linkLocal),
             ("fe80::1", .linkLocal), ("10.0.0.1", .site), ("fd00::1", .site), ("8.8.8.8", .other),

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Padded hexadecimal numbers")
 struct PaddedHexTests {
-    @Test("a padded hexadecimal number has two digits for each byte of its type")
+    @Test("an integer formatted as padded hexadecimal has two digits for each byte of its type")
     func width() {
         #expect(UInt8(0).paddedHex() == "00")
         #expect(UInt8(0xA).paddedHex(uppercase: true) == "0A")

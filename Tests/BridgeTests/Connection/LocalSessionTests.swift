@@ -54,7 +54,7 @@ struct LocalSessionTests {
         #expect(self.table.requests == 0)
     }
 
-    @Test("a bridge that loses its remote session resends retained messages, except those just sent for a new rule")
+    @Test("after losing its remote session, a bridge resends retained messages unless a new rule has just sent them")
     func retainedMessagesAreSentOnceForANewRuleAndALostSession() throws {
         _ = try self.table.open()
         #expect(self.table.held["a/#"]?.retainHandling == .sendIfNew)
@@ -102,7 +102,7 @@ struct LocalSessionTests {
         #expect(Array(self.table.held.keys) == ["$bridge/in/y"])
     }
 
-    @Test("a bridge with a QoS 2 rule sends nothing until the pairing of its local and remote sessions is stored")
+    @Test("a bridge with a QoS 2 rule sends nothing until it has recorded that its local and remote sessions match")
     func qos2WaitsUntilThePairingIsStored() throws {
         #expect(try self.table.open().maySend)
         self.table.configuration.outgoing[0].qos = .exactlyOnce

@@ -17,7 +17,7 @@ struct RemoteSessionTests {
         #expect(action == expected)
     }
 
-    @Test("a bridge that lost its remote session still has to resubscribe if a later CONNACK says Session Present")
+    @Test("a bridge that lost its remote session must still resubscribe even if a later CONNACK says Session Present")
     mutating func aLostSessionIsRememberedAcrossConnections() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()

@@ -105,7 +105,7 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
-    @Test("if a CONNECT with a will on the health topic is refused, the bridge omits the will for one connection")
+    @Test("if a bridge's CONNECT with a will on its health topic is refused, only the next CONNECT omits the will")
     func aRefusedHealthWillIsOmittedForOneConnection() throws {
         let driver = try Driver { $0.healthTopic = "health" }
         #expect(driver.attempt.hasHealthWill)
@@ -141,7 +141,7 @@ struct RetryScheduleTests {
         #expect(driver.schedule.networkFailingSince == nil)
     }
 
-    @Test("after a session takeover, a bridge takes a long pause, except the first time in a fully connected cluster")
+    @Test("a session takeover delays a bridge's reconnect, unless it is the first takeover and all peers are reachable")
     func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
         #expect(try Driver().end(self.takeover).isLong)
         #expect(try Driver().end(self.takeover, peers: self.partition).isLong)
@@ -150,7 +150,7 @@ struct RetryScheduleTests {
         #expect(driver.end(self.takeover, peers: PeerActivity(hasPeers: true)).isLong)
     }
 
-    @Test("repeated short connections make a bridge take a long pause only during a network partition")
+    @Test("repeated short connections cause a long reconnect delay for a bridge only during a network partition")
     func shortConnectionsCauseALongPauseOnlyDuringAPartition() throws {
         let single = try Driver()
         for _ in 1...20 { #expect(single.end(progress: true).isPause(upTo: 1)) }
@@ -159,7 +159,7 @@ struct RetryScheduleTests {
     }
 
     @Test(
-        "in a network partition, a bridge takes a long pause only after ten disconnects that a message seems to cause"
+        "in a partition, a bridge's reconnect delay stays short until the tenth disconnect that is blamed on a message"
     )
     func theSearchForAMessageIsFastButLimited() throws {
         let driver = try Driver()

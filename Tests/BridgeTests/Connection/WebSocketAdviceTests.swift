@@ -5,7 +5,7 @@ import Testing
 
 struct WebSocketAdviceTests {
     @Test(
-        "a bridge's error for a failed WebSocket upgrade says what to check, and says it only once",
+        "a bridge's error for a failed WebSocket upgrade includes troubleshooting advice exactly once",
         arguments: [
             ("connection reset by peer", "; check the scheme, port and path in 'to'"),
             ("the server sent no valid response to the WebSocket upgrade; check the port", ""),

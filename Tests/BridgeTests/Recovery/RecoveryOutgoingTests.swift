@@ -80,7 +80,7 @@ struct RecoveryOutgoingTests {
     }
 
     @Test(
-        "no outgoing message is lost if a node that was believed dead and its successor both run the bridge",
+        "no outgoing message is lost if a bridge runs on two nodes because one node was wrongly declared dead",
         arguments: Model.Remote.allCases
     )
     func unknownRival(remote: Model.Remote) {

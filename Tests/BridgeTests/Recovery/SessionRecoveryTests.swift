@@ -45,9 +45,7 @@ struct SessionRecoveryTests {
         return released
     }
 
-    @Test(
-        "a lone node sends PUBREL for stale identifiers only if the local bridge session is new or has lost messages"
-    )
+    @Test("on a standalone node, a bridge sends PUBREL for stale IDs only if its local session is new or lost messages")
     func singleNode() {
         var bridge = Bridge()
         #expect(bridge.connect() == [])
@@ -98,9 +96,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers) == [])
     }
 
-    @Test(
-        "if PUBREL for stale packet identifiers goes unanswered on three connections, a bridge omits it on the fourth"
-    )
+    @Test("a bridge skips its PUBRELs for stale packet identifiers once they have gone unanswered on three connections")
     func refused() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)

@@ -65,7 +65,9 @@ import Testing
         #expect(rig.notices.count { if case .loop = $0 { true } else { false } } == 1)
     }
 
-    @Test("if a client repeats a message, a bridge forwards every copy and adds a loop detection property to only one")
+    @Test(
+        "a bridge forwards all of a client's identical messages, and adds a loop detection property only once"
+    )
     func aRepeatedMessageIsTestedOnceAndNeverDiscarded() throws {
         let rig = try SpliceRig()
         for _ in 0..<1_000 { rig.fromLocal(self.message("out/a", 0, .atMostOnce)) }

@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test(
-        "a bridge gives up on a message that seems to cause disconnects only if one promptly follows its last attempt",
+        "a bridge gives up on a message that seems to cause disconnects only if the final disconnect follows promptly",
         arguments: [1, 30] as [Int64]
     )
     func rejectsOnlyIfTheLastCloseIsPrompt(lastDelay: Int64) throws {

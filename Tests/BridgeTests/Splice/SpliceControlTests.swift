@@ -197,7 +197,7 @@ import Testing
         #expect(rig.toRemote() == [self.state(warning, isWindowFull ? 0 : 32_768), .disconnect(Disconnect())])
     }
 
-    @Test("if a bridge's health warning is too large to send when it changes nodes, it closes without DISCONNECT")
+    @Test("a bridge that moves to another node closes without DISCONNECT if its health warning is too large to send")
     func aHandoffKeepsTheHealthWillIfTheWarningIsTooLarge() throws {
         let rig = try SpliceRig {
             $0.healthTopic = "state"
@@ -225,7 +225,7 @@ import Testing
         #expect(rig.ending == .stopped)
     }
 
-    @Test("a bridge's forwarding core passes a local SUBACK, and a DISCONNECT from either broker, to its caller")
+    @Test("a bridge's forwarding logic reports a local SUBACK, or a DISCONNECT from either broker, to its caller")
     func passesLocalResponsesAndDisconnectionsToTheShell() throws {
         let rig = try SpliceRig()
         let response = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
@@ -240,7 +240,7 @@ import Testing
     }
 
     @Test(
-        "a bridge publishes only once its PUBRELs for stale identifiers are answered, and times out if they are not",
+        "a bridge publishes nothing until its PUBRELs for stale identifiers are answered, and times out otherwise",
         arguments: [true, false]
     )
     func sendsNoMessageUntilTheSweepHasFinished(finishes: Bool) throws {

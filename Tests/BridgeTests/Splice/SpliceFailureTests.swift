@@ -84,7 +84,7 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test("after repeated disconnects on the same message, a bridge does not resend it while a PINGREQ is unanswered")
+    @Test("after a message has caused repeated disconnects, a bridge waits for a PINGRESP before resending the message")
     func blamesNoMessageWithoutAPingResponse() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
@@ -98,7 +98,7 @@ import Testing
     }
 
     @Test(
-        "a bridge keeps resending messages after disconnects with other causes, such as timeouts or network failures",
+        "a bridge does not give up on a message because of unrelated disconnects, such as timeouts or network failures",
         arguments: ["timeout", "network", "takeover", "shutdown", "progress"]
     )
     func otherEndingsNeverBlameAMessage(cause: String) throws {

@@ -167,7 +167,7 @@ import Testing
         #expect(rig.sent == 3 * limit)
     }
 
-    @Test("a bridge stops reading from one broker while its socket to the other is full, but never stops reading both")
+    @Test("a bridge stops reading from one broker while writes to the other broker are blocked, but never pauses both")
     func aFullSocketPausesTheOtherSideButNeverBoth() throws {
         let rig = try SpliceRig()
         rig.setWritable(remote: false)

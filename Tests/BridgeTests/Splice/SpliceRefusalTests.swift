@@ -55,7 +55,7 @@ import Testing
         #expect(model.queue.isEmpty && model.connections == 1)
     }
 
-    @Test("a bridge keeps a refused message until the remote broker accepts a later one, which is sent without delay")
+    @Test("a bridge keeps a refused message queued until the remote broker accepts a later message")
     func aLoneRefusedMessageWaitsForAnotherWithoutDelayingIt() throws {
         let model = try QueueModel()
         model.remote = { $0 == 1 ? .refuse(.notAuthorized) : .accept }
@@ -68,7 +68,7 @@ import Testing
     }
 
     @Test(
-        "a bridge gives up on no message if the remote broker's refusals are caused by a rate limit",
+        "a bridge does not give up on messages that the remote broker refuses because of a rate limit",
         arguments: [1, 10, 200],
         [ReasonCode.quotaExceeded, .messageRateTooHigh]
     )
@@ -89,7 +89,7 @@ import Testing
     }
 
     @Test(
-        "if the remote broker closes the connection on every message for a while, the bridge loses none",
+        "a bridge loses no messages if the remote broker temporarily closes the connection on every PUBLISH",
         arguments: [true, false]
     )
     func aRemoteThatClosesOnEverythingCostsNoMessage(refusesFirst: Bool) throws {

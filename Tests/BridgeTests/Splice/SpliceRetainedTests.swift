@@ -74,7 +74,7 @@ import Testing
         #expect(self.subscription(rig)?.subscriptions.map(\.retainHandling) == [.send])
     }
 
-    @Test("on PINGRESP, a bridge treats only the retained QoS 0 messages that it sent before the PINGREQ as delivered")
+    @Test("a PINGRESP confirms delivery of only those retained QoS 0 messages that a bridge sent before the PINGREQ")
     func aPingConfirmsOnlyTheRetainedMessagesBeforeIt() throws {
         let rig = try SpliceRig()
         rig.retainedNotices = []

@@ -31,7 +31,7 @@ struct MessageTests {
         #expect(second.properties.contentType == "text/html" && second[userProperty: "a"] == "b")
     }
 
-    @Test("messages with the same contents are equal, even if one had properties that were later cleared")
+    @Test("a message whose properties were set and then cleared equals a message that never had properties")
     func equality() {
         var first = Message("t", "x")
         var second = first

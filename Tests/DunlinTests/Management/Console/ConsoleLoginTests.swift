@@ -11,7 +11,7 @@ struct ConsoleLoginTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let ann = ConsoleSessions.Owner(name: "ann")
 
-    @Test("a peer gets a console login without its token, and expires it on time even if the nodes' clocks differ")
+    @Test("a console login shared with a peer omits the token, and expires on time even if the nodes' clocks differ")
     func lifetime() throws {
         var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
         issuer.open("secret-token", self.ann, now: self.now)
@@ -25,7 +25,7 @@ struct ConsoleLoginTests {
     }
 
     @Test(
-        "after one exchange, two nodes agree on a console login, and a logout on either node applies to both",
+        "after two nodes synchronize their console logins, a login or logout on either node applies to both",
         arguments: 0..<9
     )
     func exchange(states: Int) {

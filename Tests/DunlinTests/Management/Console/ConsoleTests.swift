@@ -78,7 +78,7 @@ struct ConsoleTests {
         }
     }
 
-    @Test("in a service group, the console stops with the other services")
+    @Test("the console closes its port when its ServiceGroup shuts down gracefully")
     func service() async throws {
         let node = try await ClusterNode.start(.test("a"))
         let console = Console(node, configuration: Self.free())

@@ -72,7 +72,7 @@ struct AlertTests {
         #expect(Self.kinds { $0.status.node.certificateExpiry = ["tls": 1000] } == ["certificate_expiring critical"])
     }
 
-    @Test("a link that is down, behind or congested raises an alert, unless it is less than five seconds old")
+    @Test("a cluster link that is down, behind or congested raises an alert, unless the link is under five seconds old")
     func links() {
         #expect(Self.link { _ in } == [])
         #expect(Self.link { $0.state = .connecting(reason: nil) }.map(\.kind) == ["link_down"])

@@ -277,7 +277,7 @@ struct ControlDirectoryTests {
         }
     }
 
-    @Test("a running node must exit before a new one starts if they have the same data directory or configured name")
+    @Test("a running node counts as a new node's predecessor if both have the same data directory or configured name")
     func predecessor() {
         var node = IdentityRequest.Response(name: "host", release: "1", addresses: [:], data: "/a")
         #expect(node.precedes(name: "other", isNameGiven: true, data: "/a"))

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Locating a node's data directory")
 struct DataRequestTests {
-    @Test("a command refuses a node's data directory path if it leads to a different directory than the node uses")
+    @Test("a command refuses the data directory path that a node reports if the path resolves to a different directory")
     func found() async throws {
         try await TemporaryDirectory.with { directory in
             var response = DataRequest.Response(node: "n1", data: directory)

@@ -151,7 +151,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a node that does not use the user directory does not report an older peer without one as out of sync")
+    @Test("a node with the user directory disabled does not report a peer on an older release as out of sync")
     func anUnusedDirectoryCausesNoFindings() async {
         await ServiceNetwork.run { network in
             network.update { $0.old = ["old"] }
@@ -197,7 +197,7 @@ extension DirectoryService {
         }
     }
 
-    @Test("a starting node keeps requesting a peer's user directory after timeouts until it gets it")
+    @Test("a starting node retries its request for a peer's user directory after timeouts until the request succeeds")
     func theStartRetriesUntilOnePullSucceeds() async {
         await ServiceNetwork.run { network in
             await network.add("a").addUser("u")

@@ -68,7 +68,7 @@ struct HealthTests {
         )
     }
 
-    @Test("an application receives a health report when an alert begins and when it is dismissed")
+    @Test("an embedding application receives a health report when an alert is raised and when the alert is dismissed")
     func anApplicationFollowsTheHealth() async throws {
         let node = try await ClusterNode.start(.test("n1"))
         var reports = await node.health().makeAsyncIterator()

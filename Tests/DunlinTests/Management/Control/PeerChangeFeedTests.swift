@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Per-peer change feed")
 struct PeerChangeFeedTests {
-    @Test("a removed entry's final value is sent to a peer that gets changes, but not to one that gets the full list")
+    @Test("the change feed sends a removed entry's final value in incremental updates, but not in a full snapshot")
     func finalValue() {
         var feed = PeerChangeFeed<Int, String>(pageSize: 10)
         feed.restart(for: "a")

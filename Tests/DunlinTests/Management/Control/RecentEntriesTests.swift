@@ -3,7 +3,7 @@ import Testing
 
 @Suite("The latest entries")
 struct RecentEntriesTests {
-    @Test("the buffer of recent entries keeps only the newest ones, and a reader resumes at its cursor")
+    @Test("a full buffer of recent entries drops the oldest entries, and a read continues from the given cursor")
     func reading() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 1000)
         for number in 1...25 { entries.add(number, bytes: 10) }

@@ -141,7 +141,7 @@ struct StatusTests {
         #expect(Set(node.keys) == ["name", "release", "uptime_seconds", "boot_epoch", "listeners"])
     }
 
-    @Test("the status JSON has every broker counter, and the status text only those above zero")
+    @Test("broker counters that are zero appear in the status JSON but are omitted from the status text")
     func broker() throws {
         let response = Self.response { status, _, _ in
             status.clientsConnected = 3

@@ -130,7 +130,7 @@ struct VirtualAddressTests {
     }
 
     @Test(
-        "if one of two clients with the same user and IP returns with a new ID, the switchover report tells which",
+        "a switchover report identifies which of two clients with the same user and IP address returned with a new ID",
         arguments: [
             (("historian", 1), ("mqttjs_1f0c", 1), "mqttjs_77ab"),
             (("historian", 3), ("mqttjs_1f0c", 0), "mqttjs_77ab"),
