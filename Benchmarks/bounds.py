@@ -37,8 +37,16 @@ BOUNDS = [
         5,
         "http_api/test_console.py::test_unusual_requests_are_answered_and_idle_connections_block_nobody",
     ),
-    Bound("console.ping_p25_seconds", 0.025, "web_console/test_console_socket.py::test_responses_are_not_batched"),
-    Bound("deep_queue.extra_memory_mib", 64, "sessions/test_deep_queues.py::test_queues_move_completely"),
+    Bound(
+        "console.ping_p25_seconds",
+        0.025,
+        "web_console/test_console_socket.py::test_the_console_websocket_answers_pings_without_a_batching_delay",
+    ),
+    Bound(
+        "deep_queue.extra_memory_mib",
+        64,
+        "sessions/test_deep_queues.py::test_deep_queues_migrate_to_another_node_without_loss",
+    ),
     Bound(
         "deep_queue.bystander_puback_seconds",
         2,

@@ -40,7 +40,7 @@ def test_released_keys_and_raw_values_keep_their_spelling():
         ("struct A: Encodable { let a: Int; func encode(to encoder: any Encoder) throws {} }", []),
     ],
 )
-def test_finds_encoded_names(source, expected):
+def test_the_encoded_names_in_swift_source_are_extracted(source, expected):
     assert [one.line() for one in in_texts([source])] == expected
 
 
@@ -54,7 +54,7 @@ def test_finds_encoded_names(source, expected):
         ("struct A { let a: Int }", False),
     ],
 )
-def test_another_type_with_the_same_key_hides_no_change(changed, passes):
+def test_a_changed_encoded_key_is_reported_even_if_another_type_has_the_same_key(changed, passes):
     other = "struct B: Codable { let a: Int; let b: Int }"
     released = parse(format_record(in_texts(["struct A: Codable { let a: Int }", other])))
     assert (compare(released, in_texts([other, changed])) == []) == passes

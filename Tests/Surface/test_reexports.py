@@ -27,7 +27,7 @@ def test_a_reexported_declaration_keeps_its_name(tmp_path, released):
     assert surface_of(tmp_path, LocalBroker=EXPORT + CONFORMANCE, Storage=TYPE) == released
 
 
-def test_reexports_are_transitive(tmp_path, released):
+def test_a_declaration_moved_behind_two_levels_of_reexports_is_unchanged(tmp_path, released):
     indirect = "@_exported public import DunlinAuth\n"
     assert surface_of(tmp_path, LocalBroker=indirect, Auth=EXPORT, Storage=TYPE + CONFORMANCE) == released
 
@@ -42,7 +42,7 @@ def test_reexports_are_transitive(tmp_path, released):
         "@_exported public import struct DunlinStorage.Other",
     ],
 )
-def test_a_move_without_a_reexport_is_a_break(tmp_path, released, line):
+def test_moving_a_declaration_without_a_reexport_is_a_breaking_change(tmp_path, released, line):
     assert compare(released, surface_of(tmp_path, LocalBroker=line, Storage=TYPE + CONFORMANCE), {})
 
 

@@ -84,7 +84,7 @@ swift Broker requirement func Store.read(_: Question) async throws -> [UInt8]
         ("public protocol Store: Sendable", "public protocol Store: Sendable, Hashable", "gone: swift Broker protocol"),
     ],
 )
-def test_a_declaration_that_is_gone_or_changed_is_named(old, new, words):
+def test_a_removed_or_changed_declaration_is_reported_as_breaking(old, new, words):
     problems = changes(old, new)
     assert problems
     assert words in "\n".join(problems)
@@ -109,7 +109,7 @@ def test_a_declaration_that_is_gone_or_changed_is_named(old, new, words):
         ),
     ],
 )
-def test_a_compatible_change_passes(old, new):
+def test_a_compatible_declaration_change_is_not_reported_as_breaking(old, new):
     assert changes(old, new) == []
 
 
@@ -163,7 +163,7 @@ def test_a_field_that_is_renamed_or_changed_is_named(old, new, words):
     assert words in problems[0]
 
 
-def test_a_new_field_passes():
+def test_a_new_response_field_is_not_reported_as_breaking():
     new = ANSWER.replace("var node: String", "var node: String\n        var zone: String?")
     assert compare(Answers([ANSWER]).surface(), Answers([new]).surface()) == []
 
@@ -199,7 +199,7 @@ def test_a_flag_that_is_gone_or_changed_is_named(today, words):
     assert words in problems[0]
 
 
-def test_a_new_flag_passes():
+def test_a_new_flag_is_not_reported_as_breaking():
     assert compare(command(PORT), command(PORT, option("zone"))) == []
 
 

@@ -38,24 +38,24 @@ def uses(pattern: str, folder: str) -> list[str]:
 
 
 @pytest.mark.parametrize("folder", ["Cluster/Runtime/Link", "Cluster/Core/Link", "Cluster/Core/Frames"])
-def test_transport_names_no_failover_or_migration_type(folder: str) -> None:
+def test_the_link_transport_uses_no_failover_or_migration_type(folder: str) -> None:
     pattern = declared_in(*SOURCES.rglob("Failover"), *SOURCES.rglob("Migration"))
     assert uses(pattern, "Cluster/Runtime/Replication"), "the search misses known uses"
     assert uses(pattern, folder) == []
 
 
 @pytest.mark.parametrize("layer", ["Replication", "Requests", "Check"])
-def test_transport_names_no_type_of_a_higher_layer(layer: str) -> None:
+def test_the_link_transport_uses_no_type_of_a_higher_layer(layer: str) -> None:
     assert uses(declared_in(SOURCES / "Cluster/Runtime" / layer), "Cluster/Runtime/Link") == []
 
 
-def test_higher_layers_add_no_members_to_the_hub() -> None:
+def test_only_the_link_transport_extends_the_link_hub() -> None:
     """Through such members the transport could use a higher layer without naming its types."""
     assert uses("extension LinkHub", "Cluster") == uses("extension LinkHub", "Cluster/Runtime/Link")
 
 
 @pytest.mark.parametrize("shell", ["Cluster", "Bridge"])
-def test_core_performs_no_io(shell: str) -> None:
+def test_core_folders_use_no_event_loop_channel_or_logger(shell: str) -> None:
     pattern = r"\w*EventLoop\w*|\w*Channel\w*|Logger|NIOPosix"
     assert uses(pattern, f"{shell}/Runtime"), "the search misses known uses"
     assert uses(pattern, f"{shell}/Core") == []
@@ -89,7 +89,7 @@ BROKER_LAYERS = [
 
 
 @pytest.mark.parametrize("layer", BROKER_LAYERS)
-def test_broker_layer_names_no_type_of_a_higher_one(layer: str) -> None:
+def test_no_broker_layer_uses_a_type_from_a_higher_layer(layer: str) -> None:
     """Only the public configuration and its error, whose names are released, may be used from above."""
     broker = SOURCES / "LocalBroker"
     allowed = {broker / lower for lower in BROKER_LAYERS[: BROKER_LAYERS.index(layer) + 1]}
@@ -107,7 +107,7 @@ def test_broker_layer_names_no_type_of_a_higher_one(layer: str) -> None:
         ("Shard", "SessionTable WillStore FlushQueue BufferPool ShardClock RetainedPublishers"),
     ],
 )
-def test_parts_do_not_reach_back_into_their_owner(owner: str, parts: str) -> None:
+def test_component_types_do_not_refer_to_the_type_that_owns_them(owner: str, parts: str) -> None:
     files = tuple(f"/{part}.swift:" for part in parts.split())
     assert all(any((SOURCES / "LocalBroker").rglob(f"{part}.swift")) for part in parts.split())
     places = uses(f"{owner}|{owner.lower()}", "LocalBroker")

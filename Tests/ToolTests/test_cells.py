@@ -8,7 +8,7 @@ def rows(name, **runs):
     return summary(chosen, ["ours", "a", "b"], {(name, who): each for who, each in runs.items()}).splitlines()[2:]
 
 
-def test_each_figure_has_its_own_best_peer():
+def test_each_summary_ratio_uses_the_best_other_broker_for_that_metric():
     def runs(latency, *costs):
         return [{"cpu_us_per_unit": cost, "lat_us_p99": latency} for cost in costs]
 
@@ -17,11 +17,11 @@ def test_each_figure_has_its_own_best_peer():
     assert latency.endswith("p99 of latency | 30.00 µs | 20.00 µs | 10.00 µs | 3.00 |")
 
 
-def test_without_a_peer_there_is_no_ratio():
+def test_the_summary_shows_no_ratio_without_another_broker():
     assert rows("tls-memory", ours=[{"rss_bytes_per_connection": 2048}])[0].endswith("| 2.00 KiB |  |  |  |")
 
 
-def test_resumption_is_shown_with_its_share():
+def test_the_summary_shows_the_percentage_of_resumed_tls_sessions():
     assert (
         "5.00 µs (12.5 % resumed)" in rows("tls-reconnect", ours=[{"cpu_us_per_unit": 5, "resumed_percent": 12.5}])[1]
     )

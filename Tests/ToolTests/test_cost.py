@@ -64,15 +64,15 @@ def stall_during_work(node: Any, thread: bytes, loop: int) -> float:
 
 
 @pytest.mark.parametrize("loop", [0, 1])
-def test_work_on_any_event_loop_is_a_stall(node: Any, loop: int) -> None:
+def test_the_stall_probe_counts_work_on_any_event_loop(node: Any, loop: int) -> None:
     assert WORK_SECONDS / 4 < stall_during_work(node, b"loop", loop) < 1.25 * WORK_SECONDS
 
 
-def test_work_on_another_thread_is_not_a_stall(node: Any) -> None:
+def test_the_stall_probe_ignores_work_outside_the_event_loops(node: Any) -> None:
     assert stall_during_work(node, b"worker", 0) < WORK_SECONDS / 4
 
 
-def test_the_probe_fails_if_the_node_exits(node: Any) -> None:
+def test_the_stall_probe_fails_if_the_node_exits(node: Any) -> None:
     with contextlib.closing(StallProbe(node)) as probe:
         node.process.kill()
         node.process.wait()

@@ -13,11 +13,11 @@ OBJECTS = {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_
 
 @pytest.mark.parametrize("version", ["1.27", "1.37"])
 @pytest.mark.parametrize("name", OBJECTS, ids="/".join)
-def test_each_object_has_the_fields_of_its_kind(name, version):
+def test_each_kubernetes_object_matches_the_schema_of_its_kind(name, version):
     kubernetes_validate.validate(OBJECTS[name], version, strict=True)
 
 
-def test_probes_and_services_lead_to_ports_that_the_container_has():
+def test_kubernetes_probes_and_services_use_ports_that_the_container_declares():
     pod = OBJECTS["StatefulSet", "dunlin"]["spec"]["template"]["spec"]
     (container,) = pod["containers"]
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}

@@ -26,7 +26,7 @@ def test_the_script_can_run_every_fuzz_target():
         (["--replay", str(ROOT), "mqtt"], "not a file"),
     ],
 )
-def test_wrong_arguments_are_rejected_before_building(arguments, error):
+def test_the_fuzz_script_rejects_invalid_arguments_before_building(arguments, error):
     done = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True)
     assert (done.returncode, done.stdout) == (2, "")
     assert error in done.stderr

@@ -78,14 +78,14 @@ WEB = "Sources/Management/CDunlinConsoleAssets/web"
         pytest.param("Benchmarks/new.h", OUT_OF_BOUNDS, "arrayIndexOutOfBounds", marks=needs("cppcheck")),
     ],
 )
-def test_a_new_file_with_a_fault_fails(tree, name, text, finding):
+def test_lint_fails_on_a_new_file_with_a_violation(tree, name, text, finding):
     status, output = lint(tree, name, text)
     assert status == 1, output
     assert finding in output
     assert name in output
 
 
-def test_new_files_without_a_fault_pass(tree):
+def test_lint_passes_new_files_without_violations(tree):
     """This includes two files of the same name in different folders."""
     for folder in ("Benchmarks", "Tests/NewTests"):
         (tree / folder).mkdir(parents=True)
@@ -121,7 +121,7 @@ def test_a_new_c_file_passes_although_it_includes_an_exempt_header_with_a_fault(
         ("Benchmarks/sigsuspend.c", OUT_OF_BOUNDS),
     ],
 )
-def test_an_exempt_file_is_not_checked(tree, name, text):
+def test_lint_skips_an_exempt_file(tree, name, text):
     status, output = lint(tree, name, text)
     assert status == 0, output
 
@@ -131,7 +131,7 @@ def test_every_exempt_javascript_and_c_file_exists():
     assert [name for name in names if not name.startswith("#") and not (ROOT / name).is_file()] == []
 
 
-def test_one_run_shows_the_faults_of_all_files(tree):
+def test_one_lint_run_reports_the_violations_of_all_files(tree):
     (tree / "first.py").write_text(UNUSED)
     (tree / "second.py").write_text(UNTYPED)
     status, output = lint(tree, "third.sh", "# shellcheck shell=sh\n" + UNQUOTED)

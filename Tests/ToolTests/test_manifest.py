@@ -7,7 +7,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_a_change_recompiles_indirect_dependents(tmp_path):
+def test_every_target_declares_its_indirect_dependencies_so_that_changes_recompile_it(tmp_path):
     command = ["swift", "package", "--scratch-path", tmp_path, "dump-package"]
     targets = json.loads(subprocess.check_output(command, cwd=ROOT))["targets"]
     swift = {target["name"]: target["dependencies"] for target in targets if target["settings"]}

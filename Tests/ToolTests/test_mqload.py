@@ -27,7 +27,7 @@ def load(arguments):
 # There are few large messages, as mosquitto 2.0 takes over a second for each over WebSocket.
 @pytest.mark.parametrize("size, count", [(64, 100), (1024, 20), (70_000, 2)])
 @pytest.mark.parametrize("transport", ["--tls", "--ws"])
-def test_all_messages_arrive(transport, size, count):
+def test_mqload_delivers_all_messages_over_each_transport(transport, size, count):
     assert load(f"pair -p 2 -n {count} -q 1 -s {size} {transport}")["delivered"] == count
 
 
@@ -45,11 +45,11 @@ def test_sessions_that_a_broker_does_not_resume_are_not_counted(tmp_path, monkey
     assert (figures["connected"], figures["resumed_percent"]) == (20, 0)
 
 
-def test_memory_is_read_after_traffic():
+def test_mqload_reports_memory_per_connection_after_traffic():
     assert load("pair -p 20 -n 100 --tls --hold 0")["rss_bytes_per_connection"] > 0
 
 
-def test_resumption_needs_tls():
+def test_mqload_refuses_session_resumption_without_tls():
     with pytest.raises(SystemExit, match="--resume is for storm with --tls"):
         load("storm --ws --resume")
 
@@ -85,12 +85,12 @@ def test_offline_subscribers_fetch_their_queues():
     assert (figures["measured"], figures["unit"], figures["delivered"]) == (100, "message queued", 100)
 
 
-def test_an_unreachable_rate_ends_without_loss():
+def test_mqload_loses_no_messages_when_it_cannot_reach_the_requested_rate():
     figures = load("pair -p 1 -q 1 -w 1 -r 2M -d 0.1 --warmup-time 0.1 --skip-late")
     assert figures["sent"] == figures["expected"] == figures["delivered"]
 
 
 @pytest.mark.parametrize("option", ["--ack-delay -1", "--ack-delay 5ms", "--warmup-time 1", "--offline"])
-def test_invalid_options_are_rejected(option):
+def test_mqload_rejects_invalid_options(option):
     with pytest.raises(SystemExit, match=f"mqload: {option.split()[0]} "):
         load(f"pair {option}")

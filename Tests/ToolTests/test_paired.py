@@ -12,19 +12,19 @@ from paired import Comparison, median_interval
     "count, low, high",
     [(6, 1, 6), (8, 1, 8), (9, 2, 8), (15, 4, 12), (20, 6, 15), (30, 10, 21), (100, 40, 61)],
 )
-def test_the_interval_ends_at_the_values_that_the_binomial_table_names(count, low, high):
+def test_the_confidence_interval_of_the_median_matches_the_binomial_table(count, low, high):
     values = list(range(1, count + 1))
     random.Random(count).shuffle(values)
     assert median_interval(values) == (low, high)
 
 
 @pytest.mark.parametrize("count", range(6))
-def test_fewer_than_six_values_have_no_interval(count):
+def test_fewer_than_six_values_are_too_few_for_a_confidence_interval(count):
     with pytest.raises(ValueError, match="too few"):
         median_interval([1.0] * count)
 
 
-def test_a_lower_confidence_takes_fewer_values():
+def test_five_values_are_enough_for_a_90_percent_confidence_interval():
     assert median_interval([3, 1, 2, 5, 4], confidence=0.9) == (1, 5)
 
 
@@ -41,7 +41,7 @@ def test_the_interval_contains_the_true_median_in_95_of_100_cases(count):
     assert held / cases > 0.95 - 4 * (0.95 * 0.05 / cases) ** 0.5
 
 
-def test_ratios_are_taken_pair_by_pair():
+def test_ratios_are_computed_per_pair_so_that_machine_drift_cancels_out():
     """The machine becomes three times slower during the run, for both brokers."""
     theirs = [1 + number / 7 for number in range(15)]
     ours = [1.1 * cost for cost in theirs]

@@ -17,7 +17,7 @@ RESULT = {
 }
 
 
-def test_runs_alternate_and_rows_show_medians_and_ratios(monkeypatch, capsys):
+def test_the_production_benchmark_alternates_its_runs_and_prints_medians_and_ratios(monkeypatch, capsys):
     costs = {"NATS data": [1200] * 3, "new memory": [200] * 3, "new data": [900, 300, 250]}
     order = []
 
@@ -33,7 +33,7 @@ def test_runs_alternate_and_rows_show_medians_and_ratios(monkeypatch, capsys):
     assert lines[-1] == "| 3 | 1000 | 5 | new | data | 1,000 | 300 | 2.00 | 4.00 | 1.5 | 9.0 | 172.8 | 1.50 | 0.25 |"
 
 
-def test_a_failed_run_sets_the_exit_status_and_the_others_continue(monkeypatch, capsys):
+def test_the_production_benchmark_continues_after_a_failed_run_and_exits_with_1(monkeypatch, capsys):
     def measure(options, scenario, variant):
         if variant.storage == "memory":
             raise production.RunFailed("lost 1")
@@ -50,6 +50,6 @@ def test_a_failed_run_sets_the_exit_status_and_the_others_continue(monkeypatch, 
     "arguments",
     [NEW, ["--loads", "0"], ["--rounds", "0"], ["--delays", "-1"], ["--nats", sys.executable, "--nodes", "1"]],
 )
-def test_invalid_options_are_rejected(arguments):
+def test_the_production_benchmark_rejects_invalid_options(arguments):
     with pytest.raises(SystemExit, match="2"):
         production.parse_options([*NEW, *arguments])

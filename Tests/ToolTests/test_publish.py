@@ -92,11 +92,11 @@ RAW = {
 @pytest.mark.parametrize(
     "value, shown", [(0, "0"), (0.0123, "0.012"), (1.26, "1.3"), (59.4, "59"), (391.2, "391"), (19_987, "20,000")]
 )
-def test_numbers_are_rounded(value, shown):
+def test_published_benchmark_numbers_are_rounded(value, shown):
     assert number(value) == shown
 
 
-def test_durations_have_a_suitable_unit():
+def test_published_durations_use_a_unit_that_suits_their_size():
     assert [duration(seconds) for seconds in (0.0195, 2.27, 3600)] == ["20 ms", "2.3 s", "60 minutes"]
 
 
@@ -117,18 +117,18 @@ def test_durations_have_a_suitable_unit():
         ("sizing", "| 44 MiB | 240 MiB | 2,040 MiB |"),
     ],
 )
-def test_tables_show_medians_and_derived_figures(block, row):
+def test_published_tables_show_medians_and_derived_values(block, row):
     assert row in render(RAW, ORIGIN)[block]
 
 
-def test_every_block_is_on_exactly_one_page_and_has_a_regular_table():
+def test_every_generated_block_appears_on_exactly_one_page_and_has_rows_of_equal_width():
     blocks = render(RAW, ORIGIN)
     names = [name for page in publish.PAGES for name in block_names((publish.ROOT / page).read_text())]
     assert sorted(names) == sorted(blocks)
     assert all(len({line.count("|") for line in block.splitlines()}) == 1 for block in blocks.values())
 
 
-def test_only_the_text_between_markers_changes():
+def test_rewriting_a_page_changes_only_the_text_between_its_markers():
     page = "before\n<!-- measured: a -->\nold\n<!-- end -->\nbetween\n<!-- measured: b -->\n<!-- end -->\nafter\n"
     blocks = {"a": r"one \1", "b": "two"}
     rewritten = rewrite(page, blocks)
@@ -162,7 +162,7 @@ def is_published(tree):
     return "NATS 2.0.0" in (tree / "README.md").read_text()
 
 
-def test_a_failed_part_can_be_repeated_alone(tree, monkeypatch, capsys):
+def test_a_failed_benchmark_part_can_be_rerun_alone_to_complete_the_results(tree, monkeypatch, capsys):
     with monkeypatch.context() as patch:
         patch.setitem(publish.PARTS, "writes", lambda setup: sys.exit("lost a message"))
         assert publish.main(ARGUMENTS) == 1
@@ -171,7 +171,7 @@ def test_a_failed_part_can_be_repeated_alone(tree, monkeypatch, capsys):
     assert is_published(tree)
 
 
-def test_a_failed_repetition_discards_the_previous_result(tree, monkeypatch):
+def test_a_failed_rerun_of_a_benchmark_part_does_not_reuse_its_previous_result(tree, monkeypatch):
     assert publish.main(ARGUMENTS) == 0
     monkeypatch.setitem(publish.PARTS, "bridge", lambda setup: sys.exit("lost a message"))
     assert publish.main([*ARGUMENTS, "--parts", "bridge"]) == 1
@@ -183,6 +183,6 @@ def test_results_of_different_builds_are_not_combined(tree, monkeypatch):
     assert publish.main([*ARGUMENTS, "--parts", "bridge"]) == 1
 
 
-def test_a_trial_leaves_the_manual_unchanged(tree):
+def test_a_trial_benchmark_run_leaves_the_manual_unchanged(tree):
     assert publish.main([*ARGUMENTS, "--trial"]) == 0
     assert is_published(tree / ".build/published-trial") and not is_published(tree)

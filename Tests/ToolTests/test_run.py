@@ -34,7 +34,7 @@ def run(checkout, *command):
     return subprocess.run(command, cwd=checkout, env=environment, capture_output=True, text=True)
 
 
-def test_each_form_runs_and_links_its_own_binary(checkout):
+def test_quick_and_optimized_runs_each_start_and_symlink_their_own_binary(checkout):
     for flags, kind in [(["--quick"], "unoptimized"), ([], "optimized")]:
         done = run(checkout, "scripts/run", *flags, "--name", "a")
         assert (done.stdout, "is unoptimized" in done.stderr) == (f"{kind} --name a\n", bool(flags))
@@ -43,14 +43,14 @@ def test_each_form_runs_and_links_its_own_binary(checkout):
             assert run(checkout, f".build/{name}").stdout == f"{kind}\n"
 
 
-def test_the_quick_form_shares_the_build_of_the_tests(checkout):
+def test_a_quick_run_uses_the_same_build_options_as_the_tests(checkout):
     run(checkout, "scripts/run", "--quick")
     run(checkout, "scripts/test", "build")
     quick, tests = (checkout / "builds").read_text().splitlines()
     assert quick.removesuffix("--product node") == tests.removesuffix("--build-tests")
 
 
-def test_a_misplaced_quick_is_rejected_before_building(checkout):
+def test_the_quick_flag_is_rejected_before_building_unless_it_is_the_first_argument(checkout):
     done = run(checkout, "scripts/run", "--name", "a", "--quick")
     assert done.returncode == 1 and "first argument" in done.stderr
     assert not (checkout / "builds").exists()

@@ -29,7 +29,7 @@ def test_the_output_of_passing_tests_goes_to_a_file(tmp_path):
     assert "quiet" in (tmp_path / ".build/logs/unit.log").read_text()
 
 
-def test_a_failure_is_shown_and_fails_the_run_after_the_later_stages(tmp_path):
+def test_a_failed_stage_fails_the_run_but_later_stages_still_run(tmp_path):
     failing = "sh -c 'echo the reason; echo === 2 failed, 3 passed, 1 error in 1.20s ===; exit 1'"
     done = run_stages(tmp_path, f"stage e2e {failing}; stage unit {PASSING}")
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "4 passed, 3 failed")
@@ -87,7 +87,7 @@ def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
         "stage good true",
     ],
 )
-def test_a_stage_runs_again_after_a_change(tmp_path, change):
+def test_a_resumed_run_repeats_a_passed_stage_after_a_change(tmp_path, change):
     (tmp_path / "a.swift").touch()
     resume(tmp_path)
     assert resume(tmp_path, f"is_resuming=1; {change}") == ["good", "bad"]
@@ -102,7 +102,7 @@ def test_a_stage_runs_again_after_a_change(tmp_path, change):
         ("true", ".build/checkouts/nio/Sources/a.swift", 0, False),
     ],
 )
-def test_our_own_warnings_fail_only_ci(tmp_path, ci, path, status, is_shown):
+def test_compiler_warnings_in_project_sources_fail_the_build_only_in_ci(tmp_path, ci, path, status, is_shown):
     (tmp_path / "output").write_text(f"{tmp_path}/{path}:1:2: \x1b[1;33mwarning: \x1b[0munused\n")
     done = run_stages(tmp_path, f"CI={ci}; stage build check_warnings output; stage unit {PASSING}")
     assert (done.returncode, "unused" in done.stdout) == (status, is_shown)
@@ -139,7 +139,7 @@ def test_a_terminal_shows_progress_while_a_stage_runs(tmp_path, output, progress
         (["--full", "--sanitize", "thread"], "give either"),
     ],
 )
-def test_wrong_arguments_are_rejected_before_building(arguments, error):
+def test_the_test_script_rejects_invalid_arguments_before_building(arguments, error):
     done = subprocess.run([SCRIPTS / "test", *arguments], capture_output=True, text=True)
     assert (done.returncode, done.stdout) == (1, "")
     assert error in done.stderr

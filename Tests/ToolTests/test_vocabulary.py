@@ -76,5 +76,5 @@ def test_no_swift_identifier_or_file_name_has_a_retired_word():
         ('case unresponsive = "stranger" // a straggler', set()),
     ],
 )
-def test_only_whole_words_of_identifiers_are_reported(source, expected):
+def test_retired_words_are_reported_only_as_whole_words_of_identifiers(source, expected):
     assert set(retired_names(source)) == expected

@@ -36,7 +36,7 @@ def allow(**members):
     return 200, json.dumps({"result": "allow", **members})
 
 
-def test_the_service_gets_emqx_requests_and_its_decisions_apply(cluster, service):
+def test_the_auth_service_gets_requests_in_emqx_format_and_its_decisions_are_enforced(cluster, service):
     node = cluster.node(flags=[*flags(service), "--auth-cache", "3600"])
     service.respond = lambda request: DENY if "no" in request.fields.values() else ALLOW
     with log_in(node, ODD_NAME, client_id="c") as client:
@@ -58,7 +58,7 @@ def test_the_service_gets_emqx_requests_and_its_decisions_apply(cluster, service
     assert login_code(node, ODD_NAME, client_id="c") == BAD_CREDENTIALS
 
 
-def test_local_rules_apply_to_grants_and_superusers(cluster, service, tmp_path):
+def test_the_local_acl_file_also_restricts_a_superuser_of_the_auth_service(cluster, service, tmp_path):
     (tmp_path / "acl").write_text("pattern deny %u/locked\n")
     node = cluster.node(flags=[*flags(service), "--acl-file", str(tmp_path / "acl")])
     service.always(allow(is_superuser=True, acl={"pub": ["${username}/#"]}))
@@ -77,7 +77,7 @@ def rule(permission, action, topic, **conditions):
 
 
 @pytest.mark.parametrize("has_topic_service", [False, True])
-def test_the_first_matching_rule_of_an_acl_list_decides(cluster, service, has_topic_service):
+def test_the_first_matching_rule_in_the_auth_services_acl_list_decides_access(cluster, service, has_topic_service):
     node = cluster.node(flags=flags(service, topics=has_topic_service))
     acl = [
         rule("allow", "all", "t/secret/${clientid}"),
@@ -98,7 +98,7 @@ def test_the_first_matching_rule_of_an_acl_list_decides(cluster, service, has_to
     assert [fields["topic"] for fields in service.fields("/acl")] == ["other"] * has_topic_service
 
 
-def test_the_go_auth_format_works_with_superusers(cluster, service):
+def test_the_go_auth_format_skips_topic_requests_for_superusers(cluster, service):
     superusers = ["--auth-superuser-url", f"{service.url}/superuser"]
     node = cluster.node(flags=[*flags(service), "--auth-format", "go-auth", *superusers])
     service.respond = lambda request: (403 if request.fields == {"username": "ann"} else 200, "")
@@ -118,7 +118,7 @@ def test_the_rabbitmq_format_sends_logins_as_a_form(cluster, service):
     assert login_code(node, "ann") == BAD_CREDENTIALS
 
 
-def test_an_unavailable_service_admits_nobody_and_nothing_is_acknowledged(cluster, service):
+def test_during_an_auth_service_outage_logins_are_refused_and_publishes_are_not_acknowledged(cluster, service):
     node = cluster.node(flags=flags(service))
     for name, failure in FAILURES.items():
         service.always(ALLOW)
@@ -132,7 +132,7 @@ def test_an_unavailable_service_admits_nobody_and_nothing_is_acknowledged(cluste
     assert service.fields("/moved") == []
 
 
-def test_a_stalled_response_times_out(cluster, service):
+def test_a_stalled_auth_service_times_out_and_the_login_is_refused_as_server_busy(cluster, service):
     node = cluster.node(flags=flags(service, timeout=1))
     for stall in STALLS.values():
         start = node.log_length()
@@ -145,7 +145,7 @@ def test_a_stalled_response_times_out(cluster, service):
     assert node.terminate() == 0
 
 
-def test_a_session_survives_an_outage(cluster, service):
+def test_a_persistent_session_keeps_its_messages_through_an_auth_service_outage(cluster, service):
     node = cluster.node(flags=[*flags(service), "--auth-cache", "3600"])
     session = {"client_id": "reader", "persistent": True}
     with log_in(node, "ann") as writer, log_in(node, "bob", **session) as reader:
@@ -162,7 +162,7 @@ def test_a_session_survives_an_outage(cluster, service):
         assert [reader.receive(), reader.receive()] == [("a", b"1"), ("a", b"2")]
 
 
-def test_directory_names_never_reach_the_service(cluster, service, tmp_path):
+def test_logins_of_users_in_the_user_directory_are_never_sent_to_the_auth_service(cluster, service, tmp_path):
     node = secured_node(cluster, tmp_path, flags=flags(service))
     add_user(node, "ann")
     assert (login_code(node, "ann"), login_code(node, "ann", "wrong")) == (ACCEPTED, BAD_CREDENTIALS)
@@ -172,7 +172,7 @@ def test_directory_names_never_reach_the_service(cluster, service, tmp_path):
     assert login_code(node, "bob") == ACCEPTED
 
 
-def test_credentials_are_sent_and_reloaded_but_not_logged(cluster, service, tmp_path):
+def test_credentials_for_the_auth_service_are_sent_and_reloadable_but_never_logged(cluster, service, tmp_path):
     headers = tmp_path / "headers"
     headers.write_text("X-Key: hidden-1\n")
     host = f"localhost:{service.server_port}"
@@ -195,7 +195,7 @@ def test_credentials_are_sent_and_reloaded_but_not_logged(cluster, service, tmp_
     assert "hidden-" not in node.log() and PASSWORD not in node.log()
 
 
-def test_a_request_is_repeated_when_the_service_closes_the_connection(cluster, service):
+def test_a_request_is_retried_when_the_auth_service_closes_the_connection(cluster, service):
     node = cluster.node(flags=flags(service))
     service.respond = lambda _request: None if len(service.requests) == 2 else ALLOW
     assert [login_code(node, "ann") for _ in range(2)] == [ACCEPTED, ACCEPTED]
@@ -205,7 +205,7 @@ def test_a_request_is_repeated_when_the_service_closes_the_connection(cluster, s
     ("address", "is_trusted", "code"),
     [("127.0.0.1", True, ACCEPTED), ("127.0.0.1", False, SERVER_BUSY), ("127.0.0.9", True, SERVER_BUSY)],
 )
-def test_https_verifies_the_service(cluster, tmp_path, address, is_trusted, code):
+def test_an_https_auth_service_is_used_only_if_its_certificate_is_valid(cluster, tmp_path, address, is_trusted, code):
     authority = make_authority(tmp_path, [address])
     with AuthService(authority) as service:
         node = cluster.node(flags=flags(service) + (["--auth-tls-ca", authority.certificate] if is_trusted else []))
@@ -214,7 +214,7 @@ def test_https_verifies_the_service(cluster, tmp_path, address, is_trusted, code
 
 
 @pytest.mark.parametrize(("names", "code"), [("127.0.0.1", SERVER_BUSY), ("127.0.0.9,DNS:localhost", ACCEPTED)])
-def test_a_host_name_needs_a_certificate_for_the_name(cluster, tmp_path, names, code):
+def test_an_auth_url_with_a_host_name_requires_a_certificate_for_that_name(cluster, tmp_path, names, code):
     authority = make_authority(tmp_path, [names])
     with AuthService(authority) as service:
         url = f"https://localhost:{service.server_port}"
@@ -232,7 +232,7 @@ def test_a_client_is_disconnected_at_its_expire_at_time(cluster, service):
 
 
 @pytest.mark.full
-def test_simultaneous_publishers_wait_for_the_service(cluster, service):
+def test_hundreds_of_publishes_that_wait_for_the_auth_service_are_all_acknowledged(cluster, service):
     node = cluster.node(flags=flags(service))
     released = threading.Event()
     with contextlib.ExitStack() as stack:

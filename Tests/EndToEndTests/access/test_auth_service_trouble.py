@@ -36,7 +36,7 @@ def connect(client_id, user):
     return wire.connect(client_id, version=4, flags=0xC2, rest=wire.text(user) + wire.text(PASSWORD))
 
 
-def test_a_revoked_permission_filters_the_queue_until_it_is_restored(cluster, service):
+def test_messages_are_not_delivered_while_the_auth_service_revokes_the_read_permission(cluster, service):
     node = cluster.node(flags=[*flags(service), "--auth-cache", "0"])
     with log_in(node, "tenant", **SESSION) as tenant:
         assert tenant.subscribe("flat/#", 1) == tenant.subscribe("news", 1) == 1
@@ -55,7 +55,7 @@ def test_a_revoked_permission_filters_the_queue_until_it_is_restored(cluster, se
             assert tenant.receive() == ("flat/door", b"restored")
 
 
-def test_an_error_status_is_an_outage_with_an_alert(cluster, service):
+def test_an_http_error_from_the_auth_service_counts_as_an_outage_and_raises_an_alert(cluster, service):
     node = cluster.node(flags=flags(service), ports=FREE)
     api = Caller(token_of(node))
     with log_in(node, "tenant", **SESSION) as tenant:
@@ -83,7 +83,7 @@ def storm(node, count, user):
         return {client.packet()[1][1] for client in clients}
 
 
-def test_a_storm_that_outlasts_the_timeout_wastes_no_request(cluster, service):
+def test_a_login_storm_that_outlasts_the_auth_timeout_sends_one_request_per_client(cluster, service):
     node = cluster.node(flags=flags(service, topics=False, timeout=5))
     with concurrent.futures.ThreadPoolExecutor(1) as worker:
         # The service needs six seconds for all logins.
@@ -111,7 +111,7 @@ def fire(node, user, payload):
 
 
 @pytest.mark.parametrize("path", ["/login", "/acl"])
-def test_a_sensor_need_not_wait_for_the_service(cluster, service, path):
+def test_a_message_sent_before_the_auth_service_responds_is_delivered_if_it_is_authorized(cluster, service, path):
     node = cluster.node(flags=flags(service))
     released = threading.Event()
 
@@ -131,7 +131,7 @@ def test_a_sensor_need_not_wait_for_the_service(cluster, service, path):
         watcher.expect_ping()
 
 
-def test_a_sensor_need_not_wait_for_its_password_check_or_the_cluster(cluster, tmp_path):
+def test_a_message_sent_without_waiting_for_connack_is_delivered_on_another_node(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     set_role(first, "all", read=["#"], write=["#"])
     add_user(first, "ann", roles=["all"])

@@ -85,7 +85,7 @@ def test_a_revoked_intermediate_excludes_its_clients_but_not_those_of_its_replac
     assert is_accepted(node, bob)
 
 
-def test_chains_are_still_verified_with_a_revocation_list(cluster, pki):
+def test_invalid_client_certificate_chains_are_still_refused_when_a_revocation_list_is_set(cluster, pki):
     policy = "certificatePolicies=1.2.3.4"
     pki.issue("strict", "root", CA, policy, "policyConstraints=requireExplicitPolicy:0")
     pki.issue("conforming", "strict", policy)
@@ -110,7 +110,7 @@ def test_chains_are_still_verified_with_a_revocation_list(cluster, pki):
     ids=["p256", "p384", "ed25519", "rsa", "pss"],
 )
 @pytest.mark.matrix(every=5)
-def test_the_signature_of_a_list_is_verified(pki, key, options):
+def test_a_revocation_list_is_accepted_only_if_its_signature_matches_the_ca(pki, key, options):
     pki.issue("signer", None, CA, key=key)
     pki.issue("namesake", None, CA, key=key, subject="/CN=SIGNER", mask="MASK:0x800")
     crl = pki.revoke("signer", options=options)
@@ -120,7 +120,7 @@ def test_the_signature_of_a_list_is_verified(pki, key, options):
     assert done.returncode == 1 and "does not match that CA's key" in done.stderr, done.stderr
 
 
-def test_a_wrong_signature_on_reload_keeps_the_previous_list(cluster, pki):
+def test_reloading_a_revocation_list_with_a_wrong_signature_keeps_the_previous_list(cluster, pki):
     node = start(cluster, *pki.flags("root", "mid"), *pki.revoke("mid", "alice"))
     pki.issue("namesake", None, CA, subject="/CN=mid")
     pki.revoke("namesake")
@@ -137,7 +137,7 @@ def test_a_wrong_signature_on_reload_keeps_the_previous_list(cluster, pki):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_a_doubtful_list_applies_with_a_warning(cluster, pki, authorities, options, warning):
+def test_a_questionable_revocation_list_is_enforced_with_a_warning(cluster, pki, authorities, options, warning):
     pki.issue("bob", "mid")
     flags = [*pki.flags(*authorities), *pki.revoke("mid", "alice", options=options)]
     node = start(cluster, *flags)

@@ -25,7 +25,7 @@ def differences(node):
     return messages
 
 
-def test_differences_in_content_are_reported(cluster, tmp_path):
+def test_check_reports_password_and_acl_files_that_differ_between_nodes(cluster, tmp_path):
     ann, bob, new_bob = (entry(tmp_path / f"entry{n}", user) for n, user in enumerate(("ann", "bob", "bob")))
 
     def files(name, passwords, rules):
@@ -47,7 +47,7 @@ def test_differences_in_content_are_reported(cluster, tmp_path):
         until(lambda expected=expected: differences(first) == [expected], expected)
 
 
-def test_a_file_that_only_one_node_uses_is_reported(cluster, tmp_path):
+def test_check_reports_an_acl_file_that_only_one_node_uses(cluster, tmp_path):
     (tmp_path / "acl").write_text("topic a\n")
     first = cluster.node("n1", flags=["--acl-file", str(tmp_path / "acl")])
     second = cluster.node("n2", join=[first])

@@ -8,7 +8,7 @@ from support.dunlin import CHECK
 HIDDEN = "hunter2"
 
 
-def test_config_hides_secrets():
+def test_the_config_command_hides_the_cluster_secret_and_credentials_in_the_auth_url():
     environment = {
         "DUNLIN_CLUSTER_SECRET": HIDDEN * 3,
         "DUNLIN_AUTH_URL": f"http://ann:{HIDDEN}@127.0.0.1/login?key={HIDDEN}",

@@ -109,7 +109,7 @@ def provider(old):
         yield server
 
 
-def test_an_unknown_key_is_fetched_during_the_login_at_a_limited_rate(cluster, provider, old, new):
+def test_an_unknown_jwt_key_is_fetched_during_login_at_a_limited_rate(cluster, provider, old, new):
     node = cluster.node(flags=provider.flags)
     node.wait_for_log(LOADED)
     assert login_code(node, "alice", old.sign("another service")) == BAD_CREDENTIALS
@@ -134,7 +134,9 @@ def test_a_refresh_disconnects_only_the_clients_of_a_removed_key(cluster, provid
         kept.expect_ping()
 
 
-def test_tokens_need_a_first_set_which_then_survives_a_restart(cluster, tmp_path, provider, old):
+def test_jwt_logins_are_refused_until_keys_are_fetched_and_work_from_the_cache_after_a_restart(
+    cluster, tmp_path, provider, old
+):
     provider.response = (503, b"")
     node = cluster.node(flags=[*provider.flags, "--jwt-key-refresh", "1", "--data", str(tmp_path / "data")])
     assert login_code(node, "alice", old.token) == SERVER_BUSY
@@ -162,14 +164,14 @@ def test_a_published_symmetric_key_is_ignored(cluster, provider, old):
     assert encode(secret) not in node.log()
 
 
-def test_a_node_starts_and_stops_while_the_provider_hangs(cluster, provider):
+def test_a_node_starts_and_stops_while_the_jwt_key_server_hangs(cluster, provider):
     provider.responsive.clear()
     node = cluster.node(flags=provider.flags)
     until(lambda: provider.paths, "the node requests the keys")
     assert node.terminate() == 0
 
 
-def test_the_url_needs_an_audience_and_https():
+def test_a_jwt_key_url_is_refused_without_an_audience_or_without_https():
     for url, flags, word in [("https://localhost", [], "audience"), ("http://10.0.0.1", ["--jwt-audience=a"], "https")]:
         done = command("config", "--jwt-key-url", f"{url}/keys?{QUERY}", *flags)
         assert done.returncode == 64 and word in done.stderr, done
@@ -177,7 +179,7 @@ def test_the_url_needs_an_audience_and_https():
 
 
 @pytest.mark.full
-def test_unusable_responses_keep_the_previous_keys(cluster, provider, old, new):
+def test_an_unusable_response_from_the_jwt_key_url_keeps_the_previous_keys(cluster, provider, old, new):
     node = cluster.node(flags=[*provider.flags, "--jwt-key-refresh", "1"])
     node.wait_for_log(LOADED)
     other = key_set(new.key)
@@ -191,7 +193,7 @@ def test_unusable_responses_keep_the_previous_keys(cluster, provider, old, new):
 
 
 @pytest.mark.full
-def test_https_verifies_the_certificate(cluster, tmp_path, old):
+def test_jwt_keys_are_fetched_over_https_only_from_a_server_with_a_trusted_certificate(cluster, tmp_path, old):
     authority = make_authority(tmp_path, ["127.0.0.1"])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "server.pem", tmp_path / "server.key")

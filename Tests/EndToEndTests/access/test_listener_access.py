@@ -159,7 +159,7 @@ def test_a_listeners_access_file_is_checked_and_disables_anonymous_console_acces
     assert ["console-anonymous", "nobody", "default"] in [row.split() for row in done.stdout.splitlines()]
 
 
-def test_a_listener_without_passwords_is_not_opened_by_omission(tmp_path):
+def test_a_listener_without_a_password_file_must_set_anonymous_if_another_listener_has_passwords(tmp_path):
     (tmp_path / "n.yaml").write_text("listeners: [{port: 1, password-file: /p}, {port: 2}]")
     done = run(BINARY, "config", "--config", tmp_path / "n.yaml")
     assert done.returncode == 64 and "set listeners.mqtt2.anonymous" in done.stderr

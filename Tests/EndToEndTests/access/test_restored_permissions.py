@@ -70,7 +70,7 @@ def test_a_share_group_skips_a_member_while_it_is_revoked(node, is_connected):
             assert restored.receive() == ("jobs", b"again")
 
 
-def test_a_repaired_acl_file_stores_the_will_again(cluster, tmp_path):
+def test_a_suspended_will_is_stored_again_when_the_acl_file_allows_it_again(cluster, tmp_path):
     acl = tmp_path / "acl"
     acl.write_text("topic #\n")
     node = cluster.node(flags=["--acl-file", str(acl), "--data", str(tmp_path / "data"), "--queue-qos0"])

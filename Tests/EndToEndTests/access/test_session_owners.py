@@ -26,7 +26,9 @@ def resume(node, user, client_id):
 
 
 @pytest.mark.parametrize("is_old_session_newer", [False, full_only(True)])
-def test_a_user_that_is_added_again_inherits_nothing(network, hosts, tmp_path, is_old_session_newer):
+def test_a_user_recreated_during_a_partition_does_not_inherit_the_deleted_users_sessions(
+    network, hosts, tmp_path, is_old_session_newer
+):
     first, second = hosts
     ids = [f"device-{number}" for number in range(5)]
 

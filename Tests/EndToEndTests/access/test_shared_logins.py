@@ -38,7 +38,7 @@ def add_and_log_in(node, user):
     return login_cost(node, user)
 
 
-def test_a_peer_does_not_repeat_the_check_and_revocations_still_apply(cluster, tmp_path):
+def test_a_password_verified_on_one_node_is_not_hashed_again_on_a_peer_but_can_still_be_revoked(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     users, costs = collections.deque(), []
 
@@ -61,7 +61,7 @@ def test_a_peer_does_not_repeat_the_check_and_revocations_still_apply(cluster, t
 
 
 @pytest.mark.full
-def test_nothing_is_shared_without_encryption(cluster, tmp_path):
+def test_verified_passwords_are_not_shared_over_unencrypted_links(cluster, tmp_path):
     passwords = tmp_path / "passwords"
     users = [f"device-{number}" for number in range(8)]
     for user in users:

@@ -45,7 +45,7 @@ def test_a_missing_audience_setting_causes_a_warning(cluster, flags):
     cluster.node(flags=flags).wait_for_log(warning)
 
 
-def test_the_client_id_claim_replaces_a_missing_audience(cluster, flags):
+def test_a_token_without_an_audience_is_accepted_if_its_client_id_claim_matches_the_audience_setting(cluster, flags):
     node = cluster.node(flags=[*flags, "--jwt-audience", "broker"])
     assert log_in(node, {"client_id": "broker"}) == 0
     for claims in ({}, {"client_id": "other"}, {"client_id": "broker", "aud": "other"}):

@@ -127,7 +127,7 @@ def test_one_node_runs_the_bridge_for_the_clients_of_all_nodes(site, count):
     assert check(active)["differences"] == []
 
 
-def test_qos_0_published_at_the_standby_is_queued_and_replicated(site):
+def test_qos_0_messages_published_on_the_standby_are_queued_for_the_bridge_and_survive_a_failover(site):
     active, standby = site.start()
     site.uplink.fail()
     with Flow(standby, unique("sensor"), clean=True) as sensor:
@@ -143,7 +143,7 @@ def test_qos_0_published_at_the_standby_is_queued_and_replicated(site):
 
 @pytest.mark.parametrize("qos", [1, full_only(2)])
 @pytest.mark.parametrize("uplink", [full_only("down"), "stalled"])
-def test_a_graceful_stop_hands_the_backlog_over(site, uplink, qos):
+def test_a_graceful_stop_hands_the_bridge_backlog_over_to_the_standby(site, uplink, qos):
     active, standby = site.start(qos=qos)
     site.queue(active)
     if uplink == "stalled":
@@ -213,7 +213,7 @@ def test_the_backlog_survives_a_restart_of_the_whole_cluster(site, stop, order):
 
 @pytest.mark.full
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
-def test_a_node_excluded_by_nodes_queues_but_never_connects(site, stop):
+def test_a_node_missing_from_a_bridges_nodes_setting_queues_messages_but_never_connects(site, stop):
     excluded, eligible = nodes = [site.add(hq=settings(site.uplink) | {"nodes": ["n2"]}) for _ in range(2)]
     assert roles(nodes) == [eligible, excluded]
     wait_for_routes(*nodes)
@@ -231,7 +231,7 @@ def test_a_node_excluded_by_nodes_queues_but_never_connects(site, stop):
 
 
 @pytest.mark.full
-def test_bridges_are_placed_independently(site):
+def test_two_bridges_can_run_on_different_nodes(site):
     hq = settings(site.uplink) | {"nodes": ["n1"]}
     alarms = {"to": site.uplink.url, "out": ["alarms/#"], "nodes": ["n2"]}
     first, second = nodes = [site.add(hq=hq, alarms=alarms) for _ in range(2)]
@@ -267,7 +267,7 @@ def test_the_standby_takes_over_when_the_modem_of_the_active_node_fails(cluster,
 
 @pytest.mark.full
 @pytest.mark.parametrize("qos", [1, 2])
-def test_without_replicas_the_backlog_waits_for_its_node(site, qos):
+def test_without_replicas_a_bridge_backlog_is_forwarded_when_its_node_returns(site, qos):
     nodes = [site.add(["--replicas", "0"], hq=settings(site.uplink, qos)) for _ in range(2)]
     wait_for_links(*nodes)
     former, successor = roles(nodes)
@@ -336,7 +336,7 @@ def test_a_removed_bridge_keeps_its_queue_until_any_node_configures_it_again(sit
 
 @pytest.mark.full
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
-def test_three_nodes_keep_the_backlog_through_two_successive_losses(site, stop):
+def test_a_bridge_backlog_survives_the_successive_loss_of_two_of_three_nodes(site, stop):
     nodes = site.start(3, qos=2)
     while len(nodes) > 1:
         wait_for_routes(*nodes)
@@ -351,7 +351,7 @@ def test_three_nodes_keep_the_backlog_through_two_successive_losses(site, stop):
 
 @pytest.mark.full
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
-def test_a_cluster_with_an_old_node_forwards_and_keeps_its_backlog(site, monkeypatch, stop):
+def test_a_bridge_keeps_its_backlog_in_a_cluster_with_a_node_of_the_last_release(site, monkeypatch, stop):
     """The old node runs the last release, without the bridge's settings."""
     with monkeypatch.context() as patch:
         patch.setattr(dunlin, "BINARY", dunlin.OLD_BINARY)

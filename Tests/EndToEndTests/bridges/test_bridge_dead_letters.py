@@ -43,7 +43,7 @@ def listed(node, *words):
 
 
 @pytest.mark.parametrize("qos", [1, full_only(2)])
-def test_wrong_acl_costs_no_message_and_incoming_ones_still_arrive(cluster, tmp_path, qos):
+def test_a_wrong_remote_acl_loses_no_outgoing_message_and_does_not_block_incoming_messages(cluster, tmp_path, qos):
     acl = tmp_path / "acl"
     acl.write_text("topic read plant/#\ntopic commands/#\n")
     # Without a queue limit, mosquitto 2.0.11 closes the connection after each refusal.
@@ -68,7 +68,7 @@ def test_wrong_acl_costs_no_message_and_incoming_ones_still_arrive(cluster, tmp_
 
 
 @pytest.mark.full
-def test_service_past_its_quota_costs_no_message(cluster, tmp_path):
+def test_no_message_is_lost_when_a_remote_service_over_its_quota_keeps_closing_the_connection(cluster, tmp_path):
     with ScriptedRemote() as remote:
         node = start_gateway(cluster, tmp_path, remote.url, service="iot-hub")
         send_numbers(node, "plant/a", range(50), 1)
@@ -81,7 +81,7 @@ def test_service_past_its_quota_costs_no_message(cluster, tmp_path):
         wait_for_bridge(node, queued_messages=0, rejected=0, error=None)
 
 
-def test_message_that_exceeds_a_quota_blocks_no_other(cluster, tmp_path):
+def test_a_message_that_exceeds_a_remote_quota_becomes_a_dead_letter_and_does_not_block_the_queue(cluster, tmp_path):
     with remote_broker("dunlin", tmp_path, ["--max-retained-messages", "1"]) as remote, Uplink(remote) as uplink:
         send(remote, "other", b"x", retain=True)
         inbox = Inbox(remote, "plant/a")
@@ -119,7 +119,7 @@ def test_messages_of_a_mistyped_rule_survive_a_crash_and_are_retried(cluster, tm
         assert inbox.collect(node, remote, qos) == list(range(count))
 
 
-def test_retry_keeps_properties_and_does_not_restore_an_old_retained_value(cluster, tmp_path):
+def test_a_retried_dead_letter_keeps_its_properties_and_does_not_restore_an_old_retained_value(cluster, tmp_path):
     with ScriptedRemote() as remote:
         node = start_gateway(cluster, tmp_path, remote.url, max_packet_size=100)
         with Client(node) as client:

@@ -66,7 +66,7 @@ def expect_recovery(node, remote, inbox):
     wait_for_bridge(node, state="connected", queued_messages=0, error=None)
 
 
-def test_late_remote_receives_the_queue(gateway, tmp_path):
+def test_a_bridge_delivers_its_queue_when_the_remote_broker_starts_late(gateway, tmp_path):
     with remote_broker("mosquitto", tmp_path) as remote:
         inbox = Inbox(remote, "plant/a")
         remote.terminate()
@@ -76,7 +76,7 @@ def test_late_remote_receives_the_queue(gateway, tmp_path):
 
 
 @pytest.mark.parametrize("version", ["auto", full_only("3.1.1")])
-def test_wrong_password_is_reported_and_the_file_is_read_again(gateway, tmp_path, version):
+def test_a_bridge_reports_a_wrong_password_and_connects_once_the_password_file_is_corrected(gateway, tmp_path, version):
     subprocess.run(["mosquitto_passwd", "-c", "-b", tmp_path / "users", "seven", "correct-horse"], check=True)
     password = tmp_path / "password"
     password.write_text("hunter2\n")
@@ -102,7 +102,9 @@ def test_wrong_password_is_reported_and_the_file_is_read_again(gateway, tmp_path
     ],
 )
 @pytest.mark.matrix(every=2)
-def test_tls_mistake_is_reported_and_can_be_corrected(gateway, tmp_path, kind, mistake, words):
+def test_a_bridge_reports_a_tls_misconfiguration_and_connects_once_it_is_corrected(
+    gateway, tmp_path, kind, mistake, words
+):
     good, bad, used = (tmp_path / name for name in ["good", "bad", "used"])
     for directory in [good, bad]:
         directory.mkdir()
@@ -147,12 +149,12 @@ def test_tls_mistake_is_reported_and_can_be_corrected(gateway, tmp_path, kind, m
 @pytest.mark.parametrize(
     ("url", "word"), [("mqtt://{console}", "port"), ("ws://{mqtt}", "websocket"), ("ws://{console}/none", "websocket")]
 )
-def test_address_of_another_protocol_is_reported(cluster, gateway, url, word):
+def test_a_bridge_reports_an_address_that_serves_a_different_protocol(cluster, gateway, url, word):
     remote = cluster.node(address=REMOTE_ADDRESS, ports=STANDALONE)
     expect_queueing(gateway(url.format(**remote.ready)), word)
 
 
-def test_addresses_are_tried_in_order(gateway, remote):
+def test_a_bridge_tries_its_addresses_in_order(gateway, remote):
     with closed_port() as closed, ScriptedRemote() as last:
         node = gateway([closed, remote.url, last.url])
         send(node, "plant/a", b"1")
@@ -168,7 +170,7 @@ def test_addresses_are_tried_in_order(gateway, remote):
     [packet(CONNACK, b"\0\1"), full_only(packet(CONNACK, b"\0\x84\0")), full_only(b"")],
     ids=["1", "0x84", "close"],
 )
-def test_versions_fall_back_and_each_round_starts_over(gateway, remote, answer):
+def test_a_refused_bridge_falls_back_to_older_mqtt_versions_and_then_starts_again_with_mqtt_5(gateway, remote, answer):
     node = gateway(remote.url)
     for level in [5, 4 | BRIDGE_BIT, 4, 5, 4 | BRIDGE_BIT]:
         with remote.attempt() as connection:
@@ -179,7 +181,7 @@ def test_versions_fall_back_and_each_round_starts_over(gateway, remote, answer):
     assert (connection.level, connection.take().payload) == (4, b"1")
 
 
-def test_will_is_adapted_to_the_remote(gateway, remote):
+def test_a_bridge_lowers_the_qos_and_retain_flag_of_a_will_that_the_remote_refuses(gateway, remote):
     gateway(remote.url, state_topic="state")
     for qos, retain, code in [(1, True, 0x9A), (1, False, 0x9B), (0, False, 0)]:
         connection = remote.attempt()
@@ -190,7 +192,7 @@ def test_will_is_adapted_to_the_remote(gateway, remote):
 
 
 @pytest.mark.parametrize(("code", "late"), [(0x9C, False), (0x9D, True), full_only(0x9D, False), full_only(0x9C, True)])
-def test_redirection_is_verified_with_the_original_name(gateway, tmp_path, code, late):
+def test_a_redirected_bridge_verifies_the_certificate_against_the_original_host_name(gateway, tmp_path, code, late):
     authority = make_authority(tmp_path, [REMOTE_ADDRESS])
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(tmp_path / "server.pem", tmp_path / "server.key")
@@ -206,7 +208,7 @@ def test_redirection_is_verified_with_the_original_name(gateway, tmp_path, code,
 
 @pytest.mark.parametrize("version", ["5", full_only("3.1.1")])
 @pytest.mark.parametrize("qos", [full_only(1), 2])
-def test_retransmission_keeps_the_identifier_and_sets_dup(gateway, remote, version, qos):
+def test_a_bridge_retransmits_with_the_same_packet_identifier_and_the_dup_flag(gateway, remote, version, qos):
     node = gateway(remote.url, version=version, out=[rule("plant/#", qos=qos)])
     send(node, "plant/a", b"1")
     with remote.accept() as connection:
@@ -228,7 +230,7 @@ def test_retransmission_keeps_the_identifier_and_sets_dup(gateway, remote, versi
 
 @pytest.mark.full
 @pytest.mark.parametrize("kind", ["mosquitto", "dunlin"])
-def test_stale_identifiers_at_the_remote_swallow_no_message(gateway, tmp_path, kind):
+def test_unreleased_packet_identifiers_at_the_remote_broker_cause_no_message_loss(gateway, tmp_path, kind):
     with remote_broker(kind, tmp_path) as remote:
         inbox = Inbox(remote, "plant/a")
         with Flow(remote, "gateway-hq") as predecessor:
@@ -241,7 +243,9 @@ def test_stale_identifiers_at_the_remote_swallow_no_message(gateway, tmp_path, k
 
 
 @pytest.mark.parametrize("present", [True, False])
-def test_incoming_identifier_is_a_duplicate_only_within_a_remote_session(gateway, remote, present):
+def test_a_repeated_incoming_packet_identifier_is_a_duplicate_only_if_the_remote_session_was_resumed(
+    gateway, remote, present
+):
     node = gateway(remote.url, in_=[rule("commands/#", qos=2)])
     with Client(node) as client:
         client.subscribe("commands/#", 1)
@@ -262,7 +266,7 @@ def test_incoming_identifier_is_a_duplicate_only_within_a_remote_session(gateway
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-def test_refused_and_oversize_messages_are_rejected(gateway, remote, qos):
+def test_messages_that_the_remote_refuses_or_that_are_too_large_become_dead_letters(gateway, remote, qos):
     node = gateway(remote.url, out=[rule("plant/#", qos=qos)])
     send(node, "plant/large", b"x" * 5_000)
     send_numbers(node, "plant/refused", range(3), 1)
@@ -311,7 +315,9 @@ def test_message_that_a_real_broker_refuses_blocks_no_other(gateway, tmp_path, k
 @pytest.mark.parametrize(
     ("code", "disconnects"), [(0x97, False), full_only(0x93, True), full_only(0x96, True), full_only(0x97, True)]
 )
-def test_exceeded_limit_halves_the_window_and_keeps_the_message(gateway, remote, code, disconnects):
+def test_a_bridge_halves_its_in_flight_window_and_retries_when_it_exceeds_a_remote_limit(
+    gateway, remote, code, disconnects
+):
     node = gateway(remote.url)
     send_numbers(node, "plant/a", range(12), 1)
     connection = remote.accept(ReceiveMaximum=8)
@@ -335,7 +341,7 @@ def test_exceeded_limit_halves_the_window_and_keeps_the_message(gateway, remote,
 
 
 @pytest.mark.parametrize(("values", "size"), [({"version": "3.1.1"}, 20), full_only({"max_inflight": 3}, 3)])
-def test_window_is_limited_without_a_receive_maximum(gateway, remote, values, size):
+def test_a_bridge_limits_messages_in_flight_when_the_remote_announces_no_receive_maximum(gateway, remote, values, size):
     send_numbers(gateway(remote.url, **values), "plant/a", range(30), 1)
     connection = remote.accept()
     assert [int(connection.receive().payload) for _ in range(size)] == list(range(size))
@@ -343,7 +349,7 @@ def test_window_is_limited_without_a_receive_maximum(gateway, remote, values, si
 
 
 @pytest.mark.parametrize("qos", [1, full_only(2)])
-def test_other_errors_reject_a_message_the_third_time(gateway, remote, qos):
+def test_a_bridge_rejects_a_message_after_three_unspecified_errors_from_the_remote(gateway, remote, qos):
     node = gateway(remote.url, max_inflight=1, out=[rule("plant/#", qos=qos)])
     send(node, "plant/a", b"bad", b"good")
     connection = remote.accept()
@@ -352,7 +358,7 @@ def test_other_errors_reject_a_message_the_third_time(gateway, remote, qos):
 
 
 @pytest.mark.full
-def test_a_forbidden_topic_needs_few_connections_and_is_sent_once_permitted(gateway, remote):
+def test_messages_on_a_forbidden_topic_become_dead_letters_after_few_reconnects_and_can_be_retried(gateway, remote):
     node = gateway(remote.url, version="3.1.1")
     for number in range(10, 40):
         for topic in ("plant/forbidden", "plant/a"):
@@ -370,7 +376,7 @@ def test_a_forbidden_topic_needs_few_connections_and_is_sent_once_permitted(gate
 
 
 @pytest.mark.full
-def test_message_that_closes_the_connection_is_isolated_and_rejected(gateway, remote):
+def test_a_message_that_makes_the_remote_close_the_connection_is_sent_alone_and_then_rejected(gateway, remote):
     node = gateway(remote.url, version="3.1.1")
     send(node, "plant/a", b"before", b"poison", b"after")
     for attempt in range(3):
@@ -410,7 +416,7 @@ def test_retained_qos_0_message_that_closes_every_connection_is_rejected(gateway
 
 @pytest.mark.full
 @pytest.mark.parametrize("values", [{"state_topic": "denied"}, {"in_": ["denied"]}], ids=["state", "subscription"])
-def test_request_that_closes_every_connection_blocks_no_message(gateway, remote, values):
+def test_a_bridge_still_sends_messages_when_the_remote_disconnects_it_for_a_forbidden_request(gateway, remote, values):
     node = gateway(remote.url, version="3.1.1", retry_max=60, **values)
     send(node, "plant/a", b"1")
     for _ in range(10):
@@ -427,7 +433,7 @@ def test_request_that_closes_every_connection_blocks_no_message(gateway, remote,
 
 
 @pytest.mark.parametrize(("cause", "count"), [("timeout", 1), full_only("timeout", 7), full_only("takeover", 7)])
-def test_timeouts_and_takeovers_resend_without_rejecting(gateway, remote, cause, count):
+def test_a_bridge_resends_a_message_after_timeouts_and_takeovers_and_never_rejects_it(gateway, remote, cause, count):
     node = gateway(remote.url, ack_timeout=1 if cause == "timeout" else 60)
     send(node, "plant/a", b"1")
     for attempt in range(count):
@@ -444,7 +450,7 @@ def test_timeouts_and_takeovers_resend_without_rejecting(gateway, remote, cause,
 
 @pytest.mark.full
 @pytest.mark.parametrize(("keep_alive", "announced"), [(1, {}), (600, {"ServerKeepAlive": 1})])
-def test_unanswered_ping_ends_the_connection(gateway, remote, keep_alive, announced):
+def test_a_bridge_reconnects_when_a_ping_is_not_answered(gateway, remote, keep_alive, announced):
     node = gateway(remote.url, keep_alive=keep_alive)
     assert PINGREQ in remote.accept(**announced).remaining()
     wait_for_error(node, "keep-alive")
@@ -452,7 +458,7 @@ def test_unanswered_ping_ends_the_connection(gateway, remote, keep_alive, announ
 
 
 @pytest.mark.full
-def test_unanswered_connect_leads_to_the_next_address(gateway, remote):
+def test_a_bridge_tries_the_next_address_when_connect_is_not_answered(gateway, remote):
     with ScriptedRemote() as silent:
         send(gateway([silent.url, remote.url]), "plant/a", b"1")
         connection = remote.accept()
@@ -489,7 +495,7 @@ def test_remote_that_lost_its_session_is_subscribed_again(gateway, tmp_path, ver
 
 
 @pytest.mark.parametrize("maximum", [0, 1])
-def test_qos_and_retain_flag_are_lowered_for_the_remote(gateway, remote, maximum):
+def test_a_bridge_lowers_qos_and_clears_the_retain_flag_if_the_remote_does_not_support_them(gateway, remote, maximum):
     node = gateway(remote.url, out=[rule("plant/#", qos=2)])
     send(node, "plant/a", b"1", b"2", b"3", qos=2, retain=True)
     connection = remote.accept(MaximumQoS=maximum, RetainAvailable=0, ReceiveMaximum=1)
@@ -502,7 +508,7 @@ def test_qos_and_retain_flag_are_lowered_for_the_remote(gateway, remote, maximum
 
 
 @pytest.mark.parametrize("version", ["5", full_only("3.1.1")])
-def test_unexpected_packets_are_tolerated(gateway, remote, version):
+def test_a_bridge_stays_connected_after_unexpected_packets_from_the_remote(gateway, remote, version):
     node = gateway(remote.url, version=version, in_=["commands/#"])
     connection = remote.accept()
     connection.grant()
@@ -535,7 +541,7 @@ def test_wildcard_in_an_incoming_topic_ends_the_connection(gateway, remote, topi
     wait_for_bridge(node, received=0)
 
 
-def test_incoming_message_that_the_node_refuses_blocks_no_other(gateway, remote):
+def test_an_incoming_bridge_message_that_the_node_refuses_does_not_block_later_messages(gateway, remote):
     node = gateway(remote.url, ["--max-packet-size", "1000"], in_=[rule("site/#", "#")])
     connection = remote.accept()
     connection.grant()

@@ -165,7 +165,7 @@ def test_a_bridge_forwards_to_dunlin_over_each_transport_and_version(cluster, ga
 
 @pytest.mark.parametrize("kind", ["mosquitto", full_only("dunlin")])
 @pytest.mark.parametrize("version", ["5", "3.1.1", full_only("3.1")])
-def test_rule_for_both_directions_does_not_loop(gateway, tmp_path, kind, version):
+def test_a_bridge_rule_for_both_directions_causes_no_message_loop(gateway, tmp_path, kind, version):
     with remote_broker(kind, tmp_path) as remote:
         node = gateway(f"mqtt://{remote.host}", version=version, in_=["probe"], both=[rule("a/#", "site/a/#", qos=2)])
         wait_for_subscription(remote, node, "probe")
@@ -178,7 +178,7 @@ def test_rule_for_both_directions_does_not_loop(gateway, tmp_path, kind, version
         wait_for_bridge(node, sent=3, queued_messages=0)
 
 
-def test_mqtt_3_without_the_bridge_bit_echoes_once_with_a_warning(gateway, tmp_path):
+def test_an_mqtt_3_bridge_without_try_private_echoes_each_message_once_and_logs_a_warning(gateway, tmp_path):
     with remote_broker("mosquitto", tmp_path) as remote:
         node = gateway(f"mqtt://{remote.host}", version="3.1.1", try_private=False, both=["shadow/#"])
         wait_for_subscription(remote, node, "shadow/probe")
@@ -190,7 +190,7 @@ def test_mqtt_3_without_the_bridge_bit_echoes_once_with_a_warning(gateway, tmp_p
         node.wait_for_log("warn.*try-private")
 
 
-def test_topics_are_remapped(gateway, remote):
+def test_bridge_rules_remap_topics_in_both_directions(gateway, remote):
     cases = [
         (rule("line/+/temp", "site/temp/+"), "line/ü/temp", "site/temp/ü"),
         (rule("a/+/b/+/#", "+/+/c/#"), "a/1/b//2/3", "1//c/2/3"),
@@ -220,7 +220,7 @@ def test_overlapping_rules_send_one_copy_with_the_first_topic_and_highest_qos(ga
 
 
 @pytest.mark.parametrize("upgrades", [True, False])
-def test_qos_of_a_rule_is_exact_or_a_maximum(gateway, remote, upgrades):
+def test_the_qos_of_a_bridge_rule_is_exact_with_upgrade_qos_and_a_maximum_without_it(gateway, remote, upgrades):
     node = gateway(remote.url, upgrade_qos=upgrades, out=[rule(f"plant/{qos}", qos=qos) for qos in range(3)])
     send(node, "plant/0", b"never queued")
     send(node, "plant/1", b"queued if upgraded", qos=0)
@@ -234,7 +234,7 @@ def test_qos_of_a_rule_is_exact_or_a_maximum(gateway, remote, upgrades):
             assert connection.take().qos == (limit if upgrades else min(limit, qos))
 
 
-def test_upgraded_messages_survive_a_restart(gateway, remote):
+def test_qos_0_messages_that_a_bridge_upgraded_to_qos_1_survive_a_restart(gateway, remote):
     node = gateway(remote.url)
     send(node, "plant/a", b"1", qos=0)
     wait_for_bridge(node, queued_messages=1)
@@ -260,7 +260,7 @@ def test_properties_are_forwarded_without_aliases_and_subscription_identifiers(g
             assert properties == values | {"CorrelationData": "0001"}
 
 
-def test_retained_messages_are_sent_for_a_new_rule_and_a_lost_session(gateway, remote):
+def test_a_bridge_sends_retained_messages_after_a_rule_is_added_or_the_remote_session_is_lost(gateway, remote):
     node = gateway(remote.url, out=["other"])
     send(node, "plant/mode", b"auto", qos=0, retain=True)
     reload(node, hq=settings(remote.url))
@@ -304,7 +304,7 @@ def test_retained_updates_and_deletions_are_queued(gateway, remote, retain):
 
 
 @pytest.mark.parametrize("version", ["5", full_only("3.1.1")])
-def test_state_topics_follow_the_connection(gateway, tmp_path, version):
+def test_bridge_state_topics_show_whether_the_bridge_is_connected(gateway, tmp_path, version):
     with remote_broker("mosquitto", tmp_path) as remote, Uplink(remote) as uplink:
         node = gateway(uplink.url, version=version, state_topic="site/state", local_state_topic="uplink/state")
 
@@ -321,7 +321,7 @@ def test_state_topics_follow_the_connection(gateway, tmp_path, version):
         wait_for_retained(remote, "site/state", b"0")
 
 
-def test_local_state_is_reset_after_a_crash(gateway, remote):
+def test_the_local_bridge_state_topics_show_disconnected_after_a_crash(gateway, remote):
     node = gateway(remote.url, local_state_topic="uplink/state")
     remote.accept()
     wait_for_retained(node, "uplink/state", b"1")
@@ -332,7 +332,7 @@ def test_local_state_is_reset_after_a_crash(gateway, remote):
 
 
 @pytest.mark.parametrize("policy", ["drop-oldest", "drop-newest"])
-def test_full_queue_drops_by_its_policy(gateway, remote, policy):
+def test_a_full_bridge_queue_drops_messages_according_to_its_queue_full_policy(gateway, remote, policy):
     flags = ["--max-queued-messages", "10", "--max-queued-bytes", "65536"]
     node = gateway(remote.url, flags, queue_size="256K", queue_full=policy)
     numbers = range(600)
@@ -382,7 +382,9 @@ def test_messages_older_than_queue_age_are_dropped(gateway, remote, restarts):
     ("expiry", "size"),
     [(0, None), full_only(0, 0), full_only(0, "1M"), full_only(600, None), (600, 0), full_only(600, "1M")],
 )
-def test_local_and_remote_sessions_are_clean_independently(gateway, tmp_path, version, expiry, size):
+def test_a_bridges_queue_size_and_remote_session_expiry_take_effect_independently(
+    gateway, tmp_path, version, expiry, size
+):
     values = {"version": version, "session_expiry": expiry} | ({} if size is None else {"queue_size": size})
     with remote_broker("mosquitto", tmp_path) as remote, Uplink(remote) as uplink:
         node = gateway(uplink.url, in_=["commands/#"], **values)
@@ -425,7 +427,7 @@ def test_reload_reconnects_only_changed_bridges_and_keeps_their_queues(gateway, 
         assert "hunter2" not in json.dumps(shown) + node.log()
 
 
-def test_rules_removed_while_stopped_are_unsubscribed(gateway, remote):
+def test_a_bridge_unsubscribes_from_rules_that_were_removed_while_the_node_was_stopped(gateway, remote):
     node = gateway(remote.url, out=["plant/#", "old/#"], in_=["kept/#", "removed/#"])
     remote.accept().grant()
     node.kill()
@@ -442,7 +444,7 @@ def test_rules_removed_while_stopped_are_unsubscribed(gateway, remote):
     remote.accept(present=True).expect_idle()
 
 
-def test_orphan_keeps_its_queue_until_the_bridge_returns(gateway, remote):
+def test_a_removed_bridge_keeps_its_queue_until_it_is_configured_again(gateway, remote):
     node = gateway(remote.url, ["--max-queued-messages", "10"])
     send_numbers(node, "plant/a", range(200), 1, 1_000)
     reload(node)
@@ -456,7 +458,7 @@ def test_orphan_keeps_its_queue_until_the_bridge_returns(gateway, remote):
 
 
 @pytest.mark.parametrize("is_orphan", [True, False])
-def test_ending_the_session_discards_the_queue(gateway, remote, is_orphan):
+def test_ending_a_bridges_session_through_the_api_discards_its_queue(gateway, remote, is_orphan):
     node = gateway(remote.url)
     send(node, "plant/a", b"discarded")
     if is_orphan:
@@ -485,7 +487,7 @@ def test_local_access_rules_apply_to_clients_but_not_to_bridges(gateway, remote,
         assert client.payloads(1) == ["in"]
 
 
-def test_commands_api_and_metrics_agree(gateway, remote):
+def test_commands_api_and_metrics_report_the_same_bridge_state_and_counts(gateway, remote):
     node = gateway(remote.url, in_=["commands/#"])
 
     def expect(connected, queued, **counts):

@@ -66,7 +66,7 @@ def start_pair(cluster, hq, directory, data=None, environment=None, more=()):
     return first, second
 
 
-def test_headquarters_sees_a_dead_partner_and_an_unresponsive_site(cluster, tmp_path, hq):
+def test_the_remote_broker_is_told_of_a_dead_partner_node_and_of_an_unreachable_site(cluster, tmp_path, hq):
     first, second = start_pair(cluster, hq, tmp_path)
     assert all(member["state"] == "alive" and member["version"] for member in hq.health()["members"])
     first.kill()
@@ -86,7 +86,7 @@ def test_headquarters_sees_a_dead_partner_and_an_unresponsive_site(cluster, tmp_
 
 @pytest.mark.full
 @pytest.mark.parametrize("which, value", [(FAIL_WRITE, errno.EIO), (SYNC_DELAY, STALLED)])
-def test_a_failing_disk_is_reported_until_its_node_returns(cluster, tmp_path, hq, which, value):
+def test_the_health_topic_reports_a_failing_disk_until_its_node_restarts(cluster, tmp_path, hq, which, value):
     disk = Disk(tmp_path / "power")
     first, _ = start_pair(cluster, hq, tmp_path, str(disk.data), disk.environment)
     disk.set(which, value)
@@ -102,7 +102,7 @@ def test_a_failing_disk_is_reported_until_its_node_returns(cluster, tmp_path, hq
 
 
 @pytest.mark.full
-def test_a_full_disk_is_reported_ahead_of_the_backlog(cluster, tmp_path, hq):
+def test_the_health_report_of_a_full_disk_is_sent_ahead_of_the_bridge_backlog(cluster, tmp_path, hq):
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(tmp_path / "disk", "size=32m")
     try:
@@ -124,7 +124,7 @@ def test_a_full_disk_is_reported_ahead_of_the_backlog(cluster, tmp_path, hq):
         disk.unmount()
 
 
-def test_a_filling_queue_and_dropped_messages_are_reported(cluster, tmp_path, hq):
+def test_the_health_topic_reports_a_filling_queue_and_dropped_messages(cluster, tmp_path, hq):
     node = cluster.node(flags=[*hq.flags(), "--data", str(tmp_path / "data"), "--max-queued-messages", "10"])
     with Client(node, "historian", version=4, clean=False) as client:
         client.subscribe("plant/a", 1)
@@ -150,7 +150,7 @@ def test_a_filling_queue_and_dropped_messages_are_reported(cluster, tmp_path, hq
     )
 
 
-def test_the_health_topic_alone_shows_that_a_site_is_gone(cluster, hq):
+def test_the_health_topic_reports_a_disconnected_site_without_a_state_topic(cluster, hq):
     flags = ["--uplink-to", hq.uplink.url, "--uplink-client-id", "site7", "--uplink-health-topic", "site7/health"]
     node = cluster.node(flags=flags)
     fields = hq.health().keys()

@@ -43,7 +43,7 @@ def slow_link(cluster, network, tmp_path):
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [2], indirect=True)
-def test_message_that_takes_longer_than_the_timeouts_is_sent_once(slow_link):
+def test_a_bridge_sends_a_message_only_once_even_if_the_transfer_outlasts_its_timeouts(slow_link):
     node, host, client = slow_link("16kbit", "64k", ack_timeout=4, keep_alive=0)
     with host.inside():
         send(node, "plant/a", bytes(24_000), END)
@@ -54,7 +54,7 @@ def test_message_that_takes_longer_than_the_timeouts_is_sent_once(slow_link):
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)
-def test_qos_0_value_overtakes_most_of_a_window(slow_link):
+def test_a_qos_0_message_overtakes_the_bridge_backlog_on_a_slow_link(slow_link):
     node, host, client = slow_link("256kbit", "4k", out=[rule("plant/live", qos=0), "plant/a"])
     with host.inside():
         send_numbers(node, "plant/a", range(1_000), 1, 1_000)
@@ -105,12 +105,12 @@ def test_proxy_tunnels_the_connection_with_credentials(cluster, tmp_path, scheme
 
 
 @pytest.mark.full
-def test_address_that_is_no_proxy_is_reported(cluster, tmp_path):
+def test_a_bridge_reports_a_proxy_address_that_is_not_an_http_proxy(cluster, tmp_path):
     remote = cluster.node("hq", address=REMOTE_ADDRESS, ports=STANDALONE)
     wait_for_error(start_gateway(cluster, tmp_path, "mqtt://hq.invalid", proxy=f"http://{remote.host}"), "check proxy")
 
 
-def test_tls_name_can_be_any_common_name(cluster, tmp_path):
+def test_a_bridges_tls_name_can_match_a_common_name_that_is_not_a_host_name(cluster, tmp_path):
     authority = make_authority(tmp_path, [REMOTE_ADDRESS])
     authority.sign("MQTT Broker", ["192.0.2.1"])
     flags = ["--tls-cert", str(tmp_path / "MQTT Broker.pem"), "--tls-key", str(tmp_path / "MQTT Broker.key")]
@@ -123,7 +123,7 @@ def test_tls_name_can_be_any_common_name(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("direction", ["out", "in"])
-def test_loop_between_two_brokers_is_broken_and_reported(cluster, tmp_path, direction):
+def test_a_bridge_loop_between_two_brokers_is_stopped_and_reported(cluster, tmp_path, direction):
     paths = [tmp_path / f"{name}.yaml" for name in "ab"]
     nodes = [cluster.node(path.stem, flags=configure(path), ports=STANDALONE) for path in paths]
     for node, path, other in zip(nodes, paths, reversed(nodes), strict=True):
@@ -151,7 +151,7 @@ def test_loop_between_two_brokers_is_broken_and_reported(cluster, tmp_path, dire
     until(has_ended, "no message circulates")
 
 
-def test_second_bridge_for_alarms_needs_an_exception(cluster, tmp_path):
+def test_overlapping_bridges_to_one_remote_are_refused_unless_an_exception_separates_their_topics(cluster, tmp_path):
     with remote_broker("mosquitto", tmp_path) as remote, Client(remote) as client:
         url = f"mqtt://{remote.host}"
         bulk = {"to": url, "both": [{"topics": "plant/#", "except": ["plant/alarm/#", "plant/+/debug"]}]}
@@ -166,7 +166,7 @@ def test_second_bridge_for_alarms_needs_an_exception(cluster, tmp_path):
         reload(node, "would circulate forever", hq=bulk | {"both": ["plant/#"]}, alarms=alarms)
 
 
-def test_response_returns_through_renaming_rules(cluster, tmp_path):
+def test_a_response_reaches_the_requester_through_bridge_rules_that_remap_topics(cluster, tmp_path):
     with remote_broker("mosquitto", tmp_path) as remote, Client(remote) as responder:
         responder.subscribe("site7/requests", 1)
         values = {"out": [rule("requests", "site7/requests")], "in_": [rule("site7/replies/+", "replies/+")]}

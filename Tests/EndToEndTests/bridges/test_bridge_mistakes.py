@@ -10,7 +10,7 @@ from support.importing import succeed
 from support.scripted_remote import closed_port, reload, settings, start_gateway, wait_for_error
 
 
-def test_a_lower_queue_size_only_stops_growth(cluster, tmp_path):
+def test_lowering_a_bridges_queue_size_drops_new_messages_but_keeps_the_backlog(cluster, tmp_path):
     with closed_port() as closed:
         node = start_gateway(cluster, tmp_path, closed)
         send_numbers(node, "plant/a", range(1_000), 1, 100)

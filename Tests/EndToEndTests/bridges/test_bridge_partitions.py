@@ -41,7 +41,9 @@ TURNS = 6
         ("dunlin", "5", "in"),
     ],
 )
-def test_partitioned_gateways_take_turns_without_loss(cluster, network, tmp_path, seed, kind, version, direction):
+def test_partitioned_gateways_that_alternately_connect_one_bridge_lose_no_qos_2_messages(
+    cluster, network, tmp_path, seed, kind, version, direction
+):
     generator = random.Random(seed)
     is_outgoing = direction == "out"
     with contextlib.ExitStack() as stack:
@@ -108,7 +110,9 @@ def deliver(peer, identifier, number, dup=True):
 
 @pytest.mark.parametrize("failure", ["restart", "failover"])
 @pytest.mark.matrix(every=2)
-def test_stale_receipts_discard_only_retransmissions(cluster, tmp_path, failure):
+def test_a_bridge_discards_retransmissions_but_delivers_new_messages_that_reuse_a_packet_identifier(
+    cluster, tmp_path, failure
+):
     with listen() as server:
         settings = {"to": f"mqtt://127.0.0.1:{server.getsockname()[1]}", "version": "5"}
         flags = configure(tmp_path / "dunlin.yaml", hq=settings | {"in": [{"topics": "data/#", "qos": 2}]})

@@ -73,7 +73,9 @@ def outage(node, uplink):
 
 @pytest.mark.parametrize(("link", "version"), REMOTES, indirect=["link"])
 @pytest.mark.parametrize("restarts", [False, full_only(True)])
-def test_remote_changes_arrive_once_and_unchanged_values_do_not(cluster, tmp_path, link, version, restarts):
+def test_after_a_bridge_outage_only_changed_remote_retained_values_are_delivered_and_only_once(
+    cluster, tmp_path, link, version, restarts
+):
     remote, uplink = link
     retain(remote, same="1", missed="1", queued="1", zz="1")
     node = start_gateway(cluster, tmp_path, uplink.url, version=version, in_=[rule("home/#", qos=2)])
@@ -107,7 +109,9 @@ def test_remote_changes_arrive_once_and_unchanged_values_do_not(cluster, tmp_pat
     ids=str,
 )
 @pytest.mark.parametrize("restarts", [False, True])
-def test_changes_that_were_not_queued_reach_the_remote(cluster, tmp_path, link, values, restarts):
+def test_retained_changes_that_a_bridge_did_not_queue_reach_the_remote_after_an_outage(
+    cluster, tmp_path, link, values, restarts
+):
     remote, uplink = link
     node = start_gateway(cluster, tmp_path, uplink.url, **{"out": ["home/#", "bulk"]} | values)
     wait_for_bridge(node, state="connected")
@@ -167,7 +171,9 @@ def test_changes_that_the_other_side_of_a_partition_did_not_queue_reach_the_remo
 
 @pytest.mark.parametrize(("link", "version"), REMOTES, indirect=["link"])
 @pytest.mark.parametrize("origin", ["remote", "gateway"])
-def test_lost_session_neither_overwrites_nor_restores_remote_values(cluster, tmp_path, link, version, origin):
+def test_a_bridge_that_lost_its_session_neither_overwrites_nor_restores_remote_retained_values(
+    cluster, tmp_path, link, version, origin
+):
     remote, uplink = link
     node = start_gateway(cluster, tmp_path, uplink.url, version=version, session_expiry=0, both=["home/#"], out=["x"])
     retain(remote if origin == "remote" else node, changed="1", deleted="1")
@@ -215,7 +221,7 @@ def test_unsent_local_change_is_not_replaced_by_the_old_remote_value(cluster, tm
 
 
 @pytest.mark.parametrize("first", ["standby", full_only("runner")])
-def test_a_restored_pair_does_not_replace_newer_remote_values(cluster, tmp_path, link, first):
+def test_a_pair_restored_from_backups_does_not_overwrite_newer_remote_retained_values(cluster, tmp_path, link, first):
     remote, uplink = link
     flags = configure(tmp_path / "dunlin.yaml", hq=settings(uplink.url, out=[rule("home/#")]))
     runner = cluster.node("runner", flags=["--data", str(tmp_path / "runner"), *flags])

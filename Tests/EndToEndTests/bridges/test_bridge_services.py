@@ -133,7 +133,7 @@ def remote():
         ("iot-hub", {"keep_alive": 5_000}),
     ],
 )
-def test_preset_overrides_settings_that_the_service_refuses(gateway, remote, name, values):
+def test_a_service_preset_overrides_bridge_settings_that_the_cloud_service_would_refuse(gateway, remote, name, values):
     filters = [f"commands/{number}" for number in range(20)]
     incoming = [rule(topics, qos=2) for topics in filters]
     node = gateway(remote.url, service=name, out=[rule("plant/#", qos=2)], in_=incoming, **values)
@@ -158,7 +158,9 @@ def test_preset_overrides_settings_that_the_service_refuses(gateway, remote, nam
         pytest.param("event-grid", 20, 10_000, 0.05, id="event-grid-inflight"),
     ],
 )
-def test_backlog_drains_within_the_limits(gateway, remote, name, count, size, silence):
+def test_a_bridge_drains_its_backlog_within_the_limits_of_the_cloud_service(
+    gateway, remote, name, count, size, silence
+):
     node = gateway(remote.url, service=name, message_rate=100_000, max_inflight=1_000)
     send_numbers(node, "plant/a", range(count), 1, size)
     send(node, "plant/a", END)
@@ -170,7 +172,7 @@ def test_backlog_drains_within_the_limits(gateway, remote, name, count, size, si
 @pytest.mark.parametrize(
     ("name", "largest"), [("aws", 128 * KIB), ("event-grid", 999_900), ("iot-hub", 256 * KIB - 100)]
 )
-def test_messages_that_are_too_large_are_rejected(gateway, remote, name, largest):
+def test_a_bridge_rejects_messages_that_are_too_large_for_the_cloud_service(gateway, remote, name, largest):
     node = gateway(remote.url, service=name)
     send(node, "plant/a", bytes(largest + 100), bytes(largest), END)
     assert [len(message.payload) for message in Service(remote, SERVICES[name]).collect()] == [largest]
@@ -178,7 +180,7 @@ def test_messages_that_are_too_large_are_rejected(gateway, remote, name, largest
 
 
 @pytest.mark.parametrize(("name", "prefix"), [("aws", ""), ("aws", "$aws/rules/name/"), ("event-grid", "")])
-def test_topics_that_are_too_deep_or_too_long_are_rejected(gateway, remote, name, prefix):
+def test_a_bridge_rejects_topics_that_are_too_deep_or_too_long_for_the_cloud_service(gateway, remote, name, prefix):
     deepest, longest = "a/" * (SERVICES[name].topic_levels - 1) + "a", "a" * 256
     node = gateway(remote.url, service=name, out=[rule("#", f"{prefix}#")])
     for topic in [f"{deepest}/a", f"{longest}a", deepest, longest]:
@@ -199,7 +201,7 @@ def test_aws_gets_no_retained_will_without_the_permission(gateway, remote):
 
 
 @pytest.mark.full
-def test_own_limits_apply_without_a_preset(gateway, remote):
+def test_configured_rate_and_size_limits_apply_to_a_bridge_without_a_service_preset(gateway, remote):
     node = gateway(remote.url, service="none", message_rate=20, max_packet_size=200)
     send(node, "plant/a", b"x" * 200)
     send_numbers(node, "plant/2/3/4/5/6/7/8/9", range(50), 1)

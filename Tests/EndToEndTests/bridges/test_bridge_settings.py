@@ -41,7 +41,7 @@ def refusal(done):
     return line
 
 
-def test_keys_are_shown_with_their_lines_and_without_the_password(run):
+def test_config_shows_bridge_settings_with_their_line_numbers_and_hides_the_password(run):
     shown = rows(run(MINIMAL + f"    user: ann\n    password: {SECRET}\n    in: [a, {{topics: b, as: c, qos: 2}}]\n"))
     assert shown["bridges.hq.to"] == (ADDRESS, "n.yaml line 3")
     assert shown["bridges.hq.password"] == ("***", "n.yaml line 7")
@@ -103,7 +103,7 @@ def test_an_invalid_key_is_refused_with_its_line_and_the_fix(run, extra, place, 
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_an_invalid_definition_prevents_the_start(run, yaml, flags, message):
+def test_an_invalid_bridge_definition_prevents_the_node_from_starting(run, yaml, flags, message):
     assert message in refusal(run(yaml, flags, command=[BINARY]))
 
 
@@ -120,14 +120,14 @@ def test_an_invalid_definition_prevents_the_start(run, yaml, flags, message):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_a_refusal_does_not_print_secrets(run, yaml):
+def test_the_error_for_invalid_bridge_settings_contains_no_secrets(run, yaml):
     done = run(yaml)
     assert done.returncode == 64
     assert SECRET not in done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("key", ["password-file", "tls-ca"])
-def test_check_names_the_line_of_a_missing_file(run, tmp_path, key):
+def test_config_check_names_the_line_of_a_bridge_setting_whose_file_is_missing(run, tmp_path, key):
     done = run(f"{MINIMAL}    user: ann\n    {key}: {tmp_path}/missing\n", command=CHECK)
     assert done.returncode == 1
     assert f"line 7: bridges.hq.{key}: " in done.stderr

@@ -33,7 +33,7 @@ def exchange(*brokers):
 
 @pytest.mark.parametrize("version", ["mqttv31", "mqttv311", "mqttv50"])
 @pytest.mark.matrix(every=3)
-def test_each_message_arrives_once_on_either_side(cluster, tmp_path, version):
+def test_each_message_crosses_a_mosquitto_bridge_exactly_once_in_either_direction(cluster, tmp_path, version):
     first = cluster.node()
     second = cluster.node(join=[first])
     # MQTT 3.1 has short identifiers, and hosts have long names.

@@ -68,7 +68,7 @@ def test_published_messages_are_received_through_mosquitto(broker, place, versio
         assert (read.returncode, read.stdout) == (0, f"{qos} at {qos}\n")
 
 
-def test_a_wrong_password_is_reported(broker):
+def test_pub_exits_with_the_connack_code_when_mosquitto_refuses_the_password(broker):
     for version, status in (("311", 5), ("5", 135)):
         refused = node("pub", *broker.places["tcp"], "-V", version, "-t", "a", "-m", "x", "-u", "anna", "-P", "wrong")
         assert refused.returncode == status

@@ -22,7 +22,7 @@ MESSAGE = ["-t", "t", "-m", "x"]
         (b"", b"WebSocket upgrade"),
     ],
 )
-def test_a_failed_websocket_upgrade_ends_the_attempt(response, text):
+def test_pub_exits_with_an_error_when_the_websocket_upgrade_fails(response, text):
     with listen() as server, running("pub", "--ws", *address_options(server), *MESSAGE) as client:
         with Peer(server) as peer:
             assert peer.socket.recv(4096).startswith(b"GET /mqtt")
@@ -32,12 +32,12 @@ def test_a_failed_websocket_upgrade_ends_the_attempt(response, text):
 
 
 @pytest.mark.parametrize("options", [[], ["--ws"], ["--tls-use-os-certs"]])
-def test_a_stalled_attempt_can_be_interrupted(options):
+def test_the_timeout_of_sub_interrupts_a_stalled_connection_attempt(options):
     with listen() as server, running("sub", *options, *address_options(server), "-t", "t", "-W", "1") as client:
         assert client.wait(PATIENCE) == 27
 
 
-def test_every_address_of_a_name_is_tried(tmp_path):
+def test_the_client_tries_every_address_of_a_host_name(tmp_path):
     require(os.geteuid() == 0, "a private hosts file needs root")
     hosts = tmp_path / "hosts"
     hosts.write_text("".join(f"127.0.0.{number} broker.test\n" for number in range(1, 5)))
@@ -57,7 +57,7 @@ def test_every_address_of_a_name_is_tried(tmp_path):
 
 
 @pytest.mark.full
-def test_a_busy_publisher_leaves_an_unresponsive_server():
+def test_a_busy_publisher_reconnects_when_the_server_stops_responding():
     with (
         listen() as server,
         running("pub", *address_options(server), "-t", "t", "-l", "-k", "3") as client,
@@ -88,7 +88,7 @@ def test_a_topic_alias_never_exceeds_the_packet_limit(limit, spare):
 
 
 @pytest.mark.full
-def test_more_retained_messages_than_the_default_queue_holds_are_removed():
+def test_remove_retained_clears_more_messages_than_the_clients_default_queue_holds():
     topics = [f"r/{number}" for number in range(25_000)]
     words = ["-t", "#", "--remove-retained", "--retained-only", "-N", "-F", "%r"]
     with listen() as server, running("sub", *address_options(server), *words) as client, Peer(server) as peer:

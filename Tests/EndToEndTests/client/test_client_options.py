@@ -18,7 +18,7 @@ def run(*words, **variables):
 
 
 @pytest.mark.parametrize("value", [bytes(range(1, 256)), "é€".encode(), b"--", b"---", b"-=\xff", b"--help", b""])
-def test_values_are_sent_byte_for_byte(value):
+def test_binary_arguments_of_pub_are_sent_byte_for_byte(value):
     words = ["-m", value, "-P", value, "--will-payload", value, "-D", "publish", "correlation-data", value]
     words += ["-u", "u", "--will-topic", "w", "-t", "t"]
     with listen() as server, running("pub", *address_options(server), *words), Peer(server) as peer:
@@ -34,7 +34,7 @@ def test_a_topic_must_be_utf8(one):
 
 
 @pytest.mark.parametrize("line", ["pub -q 1 -m x", "pub -q 2 -n -r", "sub -q 1 -E"])
-def test_the_trace_matches_mosquittos(one, line):
+def test_the_debug_output_of_the_client_commands_matches_mosquittos(one, line):
     require(shutil.which("mosquitto_pub"), "mosquitto-clients is not installed")
     command, *words = line.split()
     words += [*place(one), "-d", "-i", "tracer", "-t", unique("trace")]
@@ -61,7 +61,7 @@ def test_option_files_supply_defaults(one, tmp_path, program):
 @pytest.mark.parametrize(
     "content", ["-u\n-P secret", "secret", "--colour red", pytest.param("#" * 300_000, id="large")]
 )
-def test_an_invalid_option_file_is_named(one, tmp_path, content):
+def test_the_error_for_an_invalid_option_file_names_the_file_but_not_its_secrets(one, tmp_path, content):
     (tmp_path / "mosquitto_rr").write_text(content)
     done = run(BINARY, "rr", *place(one), "-t", "t", "-e", "t", "-n", XDG_CONFIG_HOME=tmp_path)
     assert done.returncode == 1

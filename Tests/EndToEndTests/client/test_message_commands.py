@@ -139,7 +139,7 @@ def lines(text):
     return [line for line in text.splitlines() if line]
 
 
-def test_at_least_a_hundred_command_lines_are_compared():
+def test_at_least_a_hundred_command_lines_are_compared_with_mosquittos_clients():
     assert len(lines(PUBLISHED + PRINTED + REFUSED)) >= 100
 
 
@@ -239,7 +239,7 @@ class Surroundings:
         ("sub -t {t}/a -t {t}/live -C 1 -V 5 --retain-handling new", "first\n"),
     ],
 )
-def test_commands_handle_cases_that_mosquittos_commands_do_not(one, file, line, output):
+def test_client_commands_succeed_in_cases_that_mosquittos_clients_do_not_handle(one, file, line, output):
     with Surroundings(one, file) as surroundings:
         found = surroundings.run(dunlin, line)
         assert found[:2] == (0, output), found[3]
@@ -296,7 +296,7 @@ def test_a_refused_connection_exits_with_mosquittos_status(cluster, tmp_path):
         assert statuses[0] == statuses[1] != 0
 
 
-def test_certificates_are_checked(cluster, tmp_path):
+def test_pub_verifies_server_certificates_like_mosquitto_pub(cluster, tmp_path):
     authority = make_authority(tmp_path, ["127.0.0.1"])
     node = cluster.node(flags=[*authority.flags, "--mqtts-port", "0"])
     port = node.ready["mqtts"].rsplit(":", 1)[1]
@@ -317,7 +317,7 @@ def test_certificates_are_checked(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("qos", "012")
-def test_a_hundred_thousand_lines_all_arrive(one, qos):
+def test_every_line_of_a_long_input_to_pub_reaches_the_subscriber_in_order(one, qos):
     """mosquitto_pub 2.0.11 exits after a third of them at QoS 1, with status 0."""
     count = scaled(2_000, 100_000)
     lines = "".join(f"{number}\n" for number in range(count))

@@ -48,7 +48,7 @@ def restart(node):
     node.start()
 
 
-def test_a_blank_seed_is_found_before_it_serves_clients(add):
+def test_a_seed_with_an_empty_disk_rejoins_its_cluster_before_it_serves_clients(add):
     seed, other = add(), add()
     leave_session(other, "valve", "commands")
     assert seed.terminate() == 0
@@ -59,7 +59,7 @@ def test_a_blank_seed_is_found_before_it_serves_clients(add):
     expect_alerts([seed, other])
 
 
-def test_a_node_that_has_never_reached_its_seed_says_so(cluster):
+def test_a_node_raises_an_alert_until_it_has_reached_its_seed(cluster):
     seed = cluster.node()
     assert seed.terminate() == 0
     node = cluster.node(join=[seed])
@@ -148,7 +148,7 @@ def test_missing_sessions_are_reported_until_their_member_is_forgotten(add):
 
 
 @pytest.mark.parametrize("disk_returns", [False, True])
-def test_a_blank_disk_under_the_same_name_does_not_hide_missing_sessions(add, tmp_path, disk_returns):
+def test_a_node_that_returns_with_an_empty_disk_raises_an_alert_for_its_missing_sessions(add, tmp_path, disk_returns):
     first, second = add(*UNREPLICATED), add(*UNREPLICATED)
     leave_session(second, "valve", "commands")
     kill(second, first)
@@ -166,7 +166,7 @@ def test_a_blank_disk_under_the_same_name_does_not_hide_missing_sessions(add, tm
 
 
 @pytest.mark.parametrize("has_session", [False, True])
-def test_a_blank_disk_in_a_pair_raises_no_alert_after_a_power_cut(add, has_session):
+def test_a_replicated_node_that_returns_with_an_empty_disk_after_a_power_cut_raises_no_alert(add, has_session):
     nodes = [add(), add()]
     if has_session:
         leave_session(nodes[1], "valve", "commands")

@@ -87,7 +87,7 @@ def test_a_node_with_an_outdated_key_is_not_ready_until_it_has_the_current_one(c
 
 @pytest.mark.parametrize("seed_has_key", [True, False])
 @pytest.mark.matrix(every=2)
-def test_a_node_is_not_ready_if_only_one_side_has_a_key(cluster, tmp_path, seed_has_key):
+def test_a_joining_node_is_not_ready_if_only_it_or_only_its_seed_has_a_cluster_key(cluster, tmp_path, seed_has_key):
     flags = key_file(tmp_path / "keys", new_key()).flags
     first = cluster.node(ports=FREE, flags=flags if seed_has_key else [])
     second = cluster.node(join=[first], ports=FREE, flags=[] if seed_has_key else flags)

@@ -16,13 +16,13 @@ def secret_node(cluster, folder, name, secret=SECRET, join=()):
     return cluster.node(name, join=join, flags=flags, environment={"DUNLIN_CLUSTER_SECRET": secret})
 
 
-def test_derive_prints_the_key_of_the_secret():
+def test_key_derive_prints_the_cluster_key_for_a_secret():
     done = command("key", "derive", text=f"{SECRET}\n")
     assert (done.returncode, done.stdout, done.stderr) == (0, f"{KEY}\n", "")
 
 
 @pytest.mark.parametrize("arguments, text, status", [([], "", 1), ([], SECRET[:15], 1), ([SECRET], "", 64)])
-def test_derive_refuses_wrong_input_without_repeating_it(arguments, text, status):
+def test_key_derive_refuses_invalid_input_without_printing_the_secret(arguments, text, status):
     done = command("key", "derive", *arguments, text=text)
     assert (done.returncode, done.stdout) == (status, "")
     assert "secret" in done.stderr and SECRET[:15] not in done.stderr

@@ -19,7 +19,7 @@ from support.openapi import validate_response
 from support.replicas import keep_session
 
 
-def test_a_dead_member_is_removed_everywhere_and_can_rejoin(cluster: Cluster) -> None:
+def test_a_forgotten_dead_member_is_removed_from_all_nodes_and_can_rejoin(cluster: Cluster) -> None:
     first, second, third = start(cluster, 3)
     kill(third, first, second)
     done = forget(second, third.name, "--json")
@@ -37,7 +37,7 @@ def test_a_dead_member_is_removed_everywhere_and_can_rejoin(cluster: Cluster) ->
 
 
 @pytest.mark.full
-def test_a_live_member_the_node_itself_and_an_unknown_name_are_refused(cluster: Cluster) -> None:
+def test_forget_refuses_a_live_member_the_node_itself_and_an_unknown_name(cluster: Cluster) -> None:
     first, second = start(cluster, 2)
     for name, error in [
         (second.name, "still a live member"),
@@ -52,7 +52,7 @@ def test_a_live_member_the_node_itself_and_an_unknown_name_are_refused(cluster: 
 
 
 @pytest.mark.full
-def test_a_stored_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_forgotten_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_path: Path) -> None:
     first, second = start(cluster, 2, replicas=0, data=tmp_path)
     kill(second, first)
     assert first.terminate() == 0
@@ -64,7 +64,7 @@ def test_a_stored_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_p
 
 
 @pytest.mark.full
-def test_a_node_that_cannot_be_contacted_is_reported(cluster: Cluster) -> None:
+def test_forget_reports_a_node_that_it_cannot_contact(cluster: Cluster) -> None:
     unlinked = cluster.node(ports={"link": "off"})
     first, second = (cluster.node(join=[unlinked], ports=FREE) for _ in range(2))
     wait_for_state(first, second.name, "alive")
@@ -78,7 +78,7 @@ def test_a_node_that_cannot_be_contacted_is_reported(cluster: Cluster) -> None:
     assert names(section("reference/admin-commands.md", "Forget"), "field") == set(answer) - {"node"}
 
 
-def test_the_api_requires_a_login(cluster: Cluster) -> None:
+def test_forgetting_a_member_through_the_api_requires_a_login(cluster: Cluster) -> None:
     first, second = start(cluster, 2)
     path = f"members?name={second.name}"
     headers = {"Authorization": f"Bearer {token_of(first)}"}
@@ -92,7 +92,7 @@ def test_the_api_requires_a_login(cluster: Cluster) -> None:
 
 
 @pytest.mark.full
-def test_the_survivor_of_a_pair_is_reported_until_its_forgotten_partner_resumes(cluster: Cluster) -> None:
+def test_check_reports_a_missing_replica_until_the_forgotten_partner_resumes(cluster: Cluster) -> None:
     first, second = start(cluster, 2)
     keep_session(second)
     until(lambda: status(first)["replicas"]["copies"][0]["sessions"] == 1, "the session is replicated")

@@ -40,7 +40,7 @@ def test_a_retained_message_acknowledged_during_a_freeze_survives_its_node(clust
 
 
 @pytest.mark.full
-def test_a_session_begun_during_a_freeze_is_found_by_the_resumed_node(cluster):
+def test_a_session_created_while_a_node_was_frozen_can_be_resumed_on_that_node(cluster):
     first, second, frozen = start_nodes(cluster, "--log-level", "trace")
     topic, name = unique("frozen"), unique("client")
 

@@ -235,7 +235,7 @@ def traffic():
         yield traffic
 
 
-def test_messages_of_every_qos_arrive_once_and_in_order(nodes, traffic):
+def test_messages_of_every_qos_cross_cluster_links_once_and_in_order(nodes, traffic):
     traffic.add_subscribers(nodes * 3)
     for qos in (0, 1, 2):
         traffic.add_publishers(nodes, qos)
@@ -310,7 +310,7 @@ def test_every_node_retains_the_last_message(nodes, traffic):
 
 @pytest.mark.full
 @pytest.mark.alone
-def test_link_resets_lose_and_repeat_nothing(own_nodes, traffic):
+def test_resetting_cluster_links_loses_and_duplicates_no_messages(own_nodes, traffic):
     require(resets_possible(), "resetting connections needs root (or sudo) and a kernel with INET_DIAG_DESTROY")
     traffic.add_subscribers(own_nodes * 2)
     for qos in (1, 2):

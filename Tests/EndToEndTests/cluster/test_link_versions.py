@@ -11,7 +11,7 @@ NO_COMMON_VERSION = 1
 
 
 @pytest.mark.parametrize("highest", [1, 2, 3])
-def test_the_refusal_names_the_upgrade_path(cluster, highest):
+def test_a_peer_with_an_obsolete_link_version_is_refused_with_upgrade_advice(cluster, highest):
     node = cluster.node()
     hello = b"\x01DNLK" + struct.pack(">4B3Q", 1, highest, 0, 0, 1, 1, 1) + b"\x03old\x02n1"
     with socket.create_connection((node.address, node.ports["link"]), timeout=PATIENCE) as link:

@@ -152,7 +152,7 @@ def test_a_node_that_remembers_members_finds_them_from_another_address(cluster, 
         assert subscriber.message(*subscriber.packet()).payload == b"here"
 
 
-def test_a_node_whose_members_are_all_gone_starts_alone_and_says_so(cluster, tmp_path):
+def test_a_restarted_node_that_reaches_no_known_member_starts_alone_and_logs_it(cluster, tmp_path):
     first = cluster.node(flags=["--data", str(tmp_path / "data")])
     second = cluster.node(join=[first])
     wait_for_links(first, second)

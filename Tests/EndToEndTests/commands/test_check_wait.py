@@ -26,7 +26,7 @@ def test_a_node_that_is_killed_right_after_the_wait_loses_no_message(cluster, tm
         second.kill()
 
 
-def test_the_wait_can_begin_before_the_node_starts_and_lasts_until_it_has_a_replica(cluster):
+def test_check_wait_can_begin_before_the_node_starts_and_returns_once_it_has_a_replica(cluster):
     first = cluster.node(flags=["--replicas", "1"])
     first.kill()
     with ThreadPoolExecutor() as pool:
@@ -37,7 +37,7 @@ def test_the_wait_can_begin_before_the_node_starts_and_lasts_until_it_has_a_repl
     assert done.returncode == 0 and json.loads(done.stdout)["members"]["good"] == 2
 
 
-def test_a_node_that_cannot_reach_its_seed_fails_the_wait_but_passes_a_plain_check(cluster):
+def test_a_node_that_cannot_reach_its_seed_fails_check_wait_but_passes_a_plain_check(cluster):
     seed = cluster.node()
     seed.kill()
     node = cluster.node(join=[seed])
@@ -46,12 +46,12 @@ def test_a_node_that_cannot_reach_its_seed_fails_the_wait_but_passes_a_plain_che
     assert command("check", folder=node.control).returncode == 0
 
 
-def test_the_wait_exits_with_2_if_no_node_starts(tmp_path):
+def test_check_wait_exits_with_2_if_no_node_starts(tmp_path):
     done = command("check", "--wait", "1", folder=tmp_path)
     assert (done.returncode, done.stdout) == (2, "") and "no running node" in done.stderr
 
 
-def test_the_wait_fails_at_once_if_it_is_unclear_which_node_is_meant(cluster):
+def test_check_wait_fails_at_once_if_several_nodes_run_and_none_is_selected(cluster):
     first, _second = cluster.grow(2)
     done = command("check", "--wait", "3600", folder=first.control)
     assert done.returncode == 2 and "choose one with --node" in done.stderr

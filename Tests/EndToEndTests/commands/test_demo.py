@@ -123,7 +123,7 @@ def test_a_command_gets_the_cluster_and_the_standard_streams_and_sets_the_exit_s
 
 @pytest.mark.full
 @pytest.mark.parametrize("command, status", [(["/missing"], 127), (["/"], 126), (["sh", "-c", "kill -9 $$"], 137)])
-def test_a_command_that_cannot_run_or_is_killed_gives_the_status_of_a_shell(sandbox, command, status):
+def test_demo_exits_with_the_status_that_a_shell_gives_for_a_missing_or_killed_command(sandbox, command, status):
     assert sandbox.start("--nodes", "1", "--", *command).wait(PATIENCE) == status
 
 
@@ -137,7 +137,7 @@ def test_a_stop_signal_is_passed_to_the_command(sandbox):
 
 @pytest.mark.matrix(every=2)
 @pytest.mark.parametrize("kill", [os.kill, os.killpg], ids=["process", "group"])
-def test_sigkill_leaves_no_node_command_or_file(sandbox, kill):
+def test_killing_the_demo_with_sigkill_leaves_no_processes_or_files(sandbox, kill):
     demo = sandbox.start("--nodes", "2", "--", "sh", "-c", "sleep 600 & echo running; wait")
     assert demo.stdout.readline() == "running\n"
     assert len(sandbox.processes()) >= 5
@@ -146,7 +146,7 @@ def test_sigkill_leaves_no_node_command_or_file(sandbox, kill):
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=["SIGKILL", "SIGTERM"])
-def test_a_signal_during_startup_leaves_nothing(sandbox, number):
+def test_a_signal_during_demo_startup_leaves_no_processes_or_files(sandbox, number):
     demo = sandbox.start()
     until(lambda: list(sandbox.folder.glob("*/n1.log")), "the first node is starting")
     demo.send_signal(number)
@@ -195,7 +195,7 @@ class Terminal:
 
 
 @pytest.mark.full
-def test_keys_kill_and_restart_every_node_under_traffic_without_loss(sandbox):
+def test_killing_and_restarting_each_demo_node_from_the_keyboard_loses_no_messages(sandbox):
     terminal = Terminal(sandbox)
     settings = termios.tcgetattr(terminal.device)
     terminal.expect(r"Web console: +http://.*#key=[\s\S]*Keys:")
@@ -227,7 +227,7 @@ def test_a_command_reads_the_terminal_and_receives_ctrl_c(sandbox):
     assert terminal.demo.wait(PATIENCE) == 130
 
 
-def test_the_example_of_the_guide_passes(sandbox, tmp_path):
+def test_the_example_in_the_failover_testing_guide_passes(sandbox, tmp_path):
     guide = (ROOT / "docs/guides/testing-failover.md").read_text()
     (example,), (command,) = blocks(guide, "python"), blocks(guide)
     (tmp_path / "test_failover.py").write_text(example)

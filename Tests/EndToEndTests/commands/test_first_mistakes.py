@@ -42,7 +42,7 @@ def dunlin(tmp_path):
         ("site.yaml", "did you mean 'dunlin --config site.yaml'?"),
     ],
 )
-def test_a_wrong_flag_or_command_is_refused_with_the_right_one(dunlin, line, hint):
+def test_the_error_for_a_wrong_flag_or_command_suggests_the_correct_spelling(dunlin, line, hint):
     done = dunlin(line)
     assert (done.returncode, done.stdout) == (64, "")
     assert hint in done.stderr
@@ -55,7 +55,7 @@ def test_a_flag_is_not_suggested_for_a_command_that_lacks_it(dunlin):
 
 
 @pytest.mark.parametrize("arguments", ["127.0.0.2:7946", "gateway1", "127.0.0.2 --data data"])
-def test_join_with_an_address_suggests_the_flag(dunlin, arguments):
+def test_the_join_command_given_an_address_suggests_the_join_flag(dunlin, arguments):
     done = dunlin(f"join {arguments}")
     assert done.returncode == 1
     assert f"run 'dunlin --join {arguments.split()[0]}'" in done.stderr
@@ -74,7 +74,7 @@ def test_a_mosquitto_file_as_settings_gets_one_error_with_a_command_that_convert
 
 @pytest.mark.parametrize("command", [[], CHECK[1:]], ids=["start", "check"])
 @pytest.mark.parametrize("names", [["mqtt", "ws", "gossip", "link", "console"], ["mqtt", "ws"]], ids=["all", "some"])
-def test_all_ports_in_use_and_no_others_are_reported_at_once_with_their_flags(command, names):
+def test_one_error_lists_exactly_the_ports_that_are_in_use_with_their_flags(command, names):
     with contextlib.ExitStack() as stack:
         sockets = {
             name: stack.enter_context(socket.create_server(("127.0.0.1", 0)))

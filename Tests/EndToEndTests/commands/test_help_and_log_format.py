@@ -84,7 +84,7 @@ def test_json_logging_can_be_enabled_from_every_source(cluster, tmp_path, source
         assert abs(datetime.now(timezone.utc) - time) < timedelta(minutes=5)
 
 
-def test_metadata_becomes_fields(cluster):
+def test_log_metadata_appears_as_fields_in_the_json_log(cluster):
     node = cluster.node(flags=[*JSON_LOG, "--log-level", "debug"])
     client_id = 'quote" backslash\\ café'
     with Client(node, client_id):

@@ -71,7 +71,7 @@ def test_connected_and_offline_clients_are_listed_as_json(cluster, tmp_path):
         assert plain["disconnected_since"] is None
 
 
-def test_the_schema_is_documented():
+def test_the_json_fields_of_the_clients_command_match_the_documentation():
     documented = names(section("reference/admin-commands.md", "Clients"), "field")
     assert documented == {"items", "next"} | {f"items[].{field}" for field in FIELDS}
 
@@ -170,7 +170,7 @@ def test_invalid_arguments_are_refused(flags, culprit):
     assert culprit in done.stderr
 
 
-def test_a_missing_node_is_reported(tmp_path):
+def test_the_clients_command_fails_when_no_node_is_running(tmp_path):
     done = command("clients", folder=tmp_path)
     assert (done.returncode, done.stdout) == (1, "")
     assert "no running node found for this user" in done.stderr

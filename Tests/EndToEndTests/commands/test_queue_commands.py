@@ -52,7 +52,7 @@ def test_a_purge_from_another_node_survives_a_failover_and_keeps_the_rest_in_ord
 
 
 @pytest.mark.parametrize("has_data", [full_only(False), True])
-def test_ages_survive_a_restart_or_migration_and_select_what_is_purged(cluster, tmp_path, has_data):
+def test_message_ages_survive_a_migration_and_select_the_messages_to_purge(cluster, tmp_path, has_data):
     first, second = cluster_with_copies(cluster, tmp_path, has_data, [None] * 2, flags=SECRET)
     go_offline(first, "historian", "plant/#")
     send_numbers(first, "plant/old", range(3), 1)
@@ -108,7 +108,7 @@ def test_a_purge_during_delivery_removes_only_the_selected_messages(cluster, tmp
         assert client.messages.empty()
 
 
-def test_a_share_group_is_purged_on_all_nodes_without_its_members_other_messages(cluster, tmp_path):
+def test_purging_a_share_group_covers_all_nodes_and_keeps_its_members_other_messages(cluster, tmp_path):
     nodes = cluster_with_copies(cluster, tmp_path, True, [None] * 2, flags=SECRET)
     for node in nodes:
         go_offline(node, f"worker-{node.name}", "$share/workers/jobs/#")
@@ -140,7 +140,7 @@ def test_a_bridge_keeps_its_purged_backlog_empty_after_a_restart(cluster, tmp_pa
 
 
 @pytest.mark.full
-def test_bad_requests_are_refused_with_advice(cluster, tmp_path):
+def test_invalid_queue_commands_are_refused_with_advice(cluster, tmp_path):
     first, second = cluster_with_copies(cluster, tmp_path, False, [None] * 2)
     go_offline(first, "historian", "plant/#")
     send_numbers(first, "plant/a", range(3), 1)

@@ -51,7 +51,9 @@ def export(node, topic_filter):
 
 
 @pytest.mark.parametrize(("source", "target"), [(0, 1), full_only(1, 0), full_only(0, 0)])
-def test_export_delete_and_import_restore_everything(pair, tmp_path, prefix, source, target):
+def test_importing_an_export_restores_deleted_retained_messages_with_their_properties(
+    pair, tmp_path, prefix, source, target
+):
     everything, began = f"{prefix}/#", time.time()
     messages = [
         Message(f"{prefix}/a binary", bytes(range(256)), 0, True),
@@ -125,7 +127,7 @@ def test_import_and_export_handle_more_than_one_page(pair, prefix, seed, count, 
     wait_for_retained(pair, f"{prefix}/#", 0)
 
 
-def test_import_never_replaces_a_value(pair, prefix):
+def test_retained_import_never_replaces_an_existing_value(pair, prefix):
     current = value(f"{prefix}/a", b"current")
     publish(pair[1], current)
     wait_for_retained(pair, current.topic, 1)
@@ -232,7 +234,7 @@ def test_export_to_a_full_disk_fails(pair, prefix):
     assert status == 1 and "the export is incomplete: No space left on device" in errors
 
 
-def test_an_import_names_the_wrong_field_and_accepts_a_space_in_times(cluster):
+def test_retained_import_names_an_invalid_field_and_accepts_a_timestamp_with_a_space(cluster):
     node = cluster.node()
     for fields, problem in [({"qos": "1"}, "'qos' must be"), ({"payload": 5}, "'payload' must be"), ({}, "'topic' is")]:
         assert f"line 1: {problem}" in run(node, "retained", "import", stdin=json.dumps(fields).encode())[2]

@@ -25,7 +25,7 @@ def assert_same(received, sent):
     assert [comparable(lasting(message)) for message in received] == [comparable(message) for message in sent]
 
 
-def test_the_outbox_reaches_the_returning_member(cluster, folder):
+def test_an_outbox_stored_by_an_earlier_release_is_delivered_to_the_returning_member(cluster, folder):
     holder = member(cluster, folder, NAME)
     assert outbox(holder) == {PARTNER: len(QUEUED)}
     with Session(member(cluster, folder, PARTNER), "historian") as historian:
@@ -61,7 +61,7 @@ def test_a_new_worker_gets_the_jobs_of_offline_members(cluster, folder):
             assert worker.is_present and drain(worker) == []
 
 
-def test_the_retained_export_is_imported(cluster, folder):
+def test_a_retained_export_from_an_earlier_release_is_imported(cluster, folder):
     node = cluster.node()
     assert counts(report(node, "retained", "import", folder / EXPORT)) == {"retained": len(RETAINED)}
     assert_same(retained(node, "retained/#", len(RETAINED)), sorted(RETAINED, key=lambda message: message.topic))

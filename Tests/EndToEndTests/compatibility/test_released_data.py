@@ -95,7 +95,7 @@ def returning(node, client_id, **options):
     return session
 
 
-def test_no_corruption_is_reported(node):
+def test_data_from_an_earlier_release_opens_without_a_corruption_report(node):
     assert "corrupt" not in node.log()
 
 

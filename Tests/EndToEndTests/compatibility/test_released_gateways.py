@@ -36,7 +36,7 @@ def expect_directory(node):
 
 @pytest.mark.parametrize("disks", [(NAME, PARTNER), (PARTNER,)], ids=["both disks", "only the replica"])
 @pytest.mark.parametrize("release", RELEASES)
-def test_everything_is_read_back(cluster, tmp_path, release, disks):
+def test_the_user_directory_and_bridge_backlog_of_an_earlier_release_are_restored(cluster, tmp_path, release, disks):
     for name in disks:
         shutil.copytree(GATEWAYS / release / name, tmp_path / name)
     with remote_broker("dunlin", tmp_path) as remote, Session(remote, "headquarters") as receiver:
@@ -54,5 +54,5 @@ def test_everything_is_read_back(cluster, tmp_path, release, disks):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_the_sample_needs_its_change_log(release):
+def test_the_gateway_sample_has_messages_that_exist_only_in_its_change_log(release):
     assert len(applied_rows(GATEWAYS / release / NAME, "SELECT * FROM message")) < len(QUEUED)

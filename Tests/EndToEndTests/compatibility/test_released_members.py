@@ -28,14 +28,16 @@ def node(request, cluster, tmp_path):
         assert "corrupt" not in each.log()
 
 
-def test_only_the_absent_member_and_the_dropped_message_are_reported(node):
+def test_data_from_an_earlier_release_raises_critical_alerts_only_for_its_dead_member_and_dropped_message(node):
     until(lambda: "member_dead" in alert_kinds(node), "the absent member is reported")
     alerts = query(node, "alerts")["items"]
     critical = {(alert["kind"], alert["node"], alert["subject"]) for alert in alerts if alert["severity"] == "critical"}
     assert critical == {("member_dead", PARTNER, ""), ("messages_dropped", NAME, "historian")}
 
 
-def test_the_absent_member_brings_back_nothing_that_was_deleted(cluster, tmp_path, node):
+def test_a_returning_member_with_data_from_an_earlier_release_restores_nothing_that_was_deleted(
+    cluster, tmp_path, node
+):
     partner = member(cluster, tmp_path, PARTNER)
     wait_for_merge([node, partner], 1)
     assert client_ids(node) | client_ids(partner) == {"historian"}
@@ -44,7 +46,7 @@ def test_the_absent_member_brings_back_nothing_that_was_deleted(cluster, tmp_pat
     assert not {"member_dead", "data_retired"} & alert_kinds(node)
 
 
-def test_the_forgotten_member_sets_its_data_aside(cluster, tmp_path, node):
+def test_a_member_forgotten_under_an_earlier_release_retires_its_data_when_it_returns(cluster, tmp_path, node):
     forgotten = member(cluster, tmp_path, FORGOTTEN)
     until((tmp_path / FORGOTTEN / "retired-1").exists, "the old data is set aside")
     wait_for_merge([node, forgotten], 1)
@@ -62,7 +64,7 @@ def absent_members(data):
 
 
 @pytest.mark.parametrize("release", [release for release in RELEASES if release != "0.5.0"])
-def test_a_new_node_receives_the_member_register(cluster, tmp_path, release):
+def test_a_new_node_receives_the_member_records_that_an_earlier_release_stored(cluster, tmp_path, release):
     shutil.copytree(MEMBERS / release, tmp_path, dirs_exist_ok=True)
     stored = absent_members(tmp_path / NAME)
     assert stored[PARTNER]["isAdopted"] and stored[FORGOTTEN]["isForgotten"]

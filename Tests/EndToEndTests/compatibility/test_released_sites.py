@@ -58,12 +58,12 @@ def openssl(*arguments, text):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_pair_starts_from_the_files(new_host, release):
+def test_a_pair_starts_from_the_setup_files_of_an_earlier_release(new_host, release):
     expect_service(restore_pair(new_host, release), release)
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_new_host_joins_with_the_invitation(new_host, release):
+def test_a_new_host_joins_with_an_invitation_from_an_earlier_release(new_host, release):
     first, second = hosts = [new_host(number) for number in (1, 2)]
     restore(first, SITES / release / "gw1")
     first.run(ADD_USER, "PASSWORD\n")

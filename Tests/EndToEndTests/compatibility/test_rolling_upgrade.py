@@ -20,7 +20,9 @@ pytestmark = pytest.mark.alone
 
 
 @pytest.mark.parametrize("count", [2, full_only(3)])
-def test_nothing_is_lost_and_all_nodes_have_replicas_afterwards(cluster, tmp_path, monkeypatch, seed, count):
+def test_a_rolling_upgrade_loses_no_messages_and_leaves_every_node_with_a_replica(
+    cluster, tmp_path, monkeypatch, seed, count
+):
     nodes = []
     with monkeypatch.context() as patch:
         patch.setattr(dunlin, "BINARY", OLD_BINARY)
@@ -54,7 +56,7 @@ def test_nothing_is_lost_and_all_nodes_have_replicas_afterwards(cluster, tmp_pat
 
 
 @pytest.mark.full
-def test_a_downgrade_works_unless_the_format_is_newer(cluster, tmp_path, monkeypatch):
+def test_a_downgrade_works_unless_the_storage_format_is_newer(cluster, tmp_path, monkeypatch):
     data = tmp_path / "data"
     with monkeypatch.context() as patch:
         patch.setattr(dunlin, "BINARY", OLD_BINARY)

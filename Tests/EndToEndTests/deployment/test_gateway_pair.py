@@ -126,7 +126,7 @@ def lose(network, owner, other, fault):
 
 
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_the_address_leaves_a_node_that_is_not_ready_if_the_other_one_is(network, pair):
+def test_the_virtual_address_leaves_an_unready_node_only_if_its_partner_is_ready(network, pair):
     owner, other = pair
     client = connect(network.hosts[2])
     # If neither node responds, the address does not move.
@@ -165,7 +165,7 @@ FAULTS = {
 
 @pytest.mark.parametrize("network", [3], indirect=True)
 @pytest.mark.parametrize("fault", FAULTS)
-def test_an_interruption_ends_with_the_session_present(network, pair, fault):
+def test_a_client_resumes_its_session_at_the_virtual_address_after_its_gateway_fails(network, pair, fault):
     """Also prints the interruption, for docs/reference/failover.md."""
     owner, other = pair
 
@@ -224,7 +224,7 @@ def undisturbed_client(host, gateway):
 
 
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_a_gateway_that_is_plugged_back_in_does_not_disturb_the_clients_of_the_other_one(network, pair):
+def test_plugging_a_gateway_back_in_does_not_disturb_the_clients_of_its_partner(network, pair):
     owner, other = pair
     clients = network.hosts[2]
     with clients.inside():

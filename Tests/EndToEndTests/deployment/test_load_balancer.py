@@ -76,7 +76,7 @@ def test_clients_return_to_the_same_node_which_sees_their_address(nodes):
 
 
 @pytest.mark.parametrize("fault", ["stop", "crash", "unreachable host"])
-def test_the_clients_of_a_failed_node_resume_their_sessions_at_the_same_address(network, nodes, fault):
+def test_clients_of_a_failed_node_resume_their_sessions_through_the_load_balancer(network, nodes, fault):
     keep_session(Balancer)
     idle = connect(client_id="idle")
     with RawSession(Balancer, "publisher") as publisher:

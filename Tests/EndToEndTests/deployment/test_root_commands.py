@@ -183,7 +183,7 @@ until dunlin status --ready >/dev/null 2>&1; do kill -0 $node; sleep 0.1; done
     host.run(f"test -s {VAULT}/second/dunlin.db; test -s /var/lib/shared/third/dunlin.db")
 
 
-def test_a_linked_folder_in_the_data_directory_gives_no_access_to_the_sockets_of_root(host):
+def test_a_symlink_in_the_data_directory_gives_no_access_to_the_sockets_of_root(host):
     as_service(host, f"ln -s {VAULT} folder")
     status = f"dunlin status --node {DATA}/folder/other.sock"
     assert host.run(f"{sys.executable} - {VAULT}/other.sock {status}", LISTEN) == "untouched\n"

@@ -61,7 +61,7 @@ def test_init_can_be_repeated_and_keeps_edited_files(site):
     assert first.files() == written | {"dunlin.yaml.old": "users: false\n"}
 
 
-def test_join_adapts_the_files_to_its_host(site, tmp_path):
+def test_join_adapts_the_settings_and_certificate_of_the_invitation_to_the_new_host(site, tmp_path):
     first, second, init = site
     (tmp_path / "password").write_text("uplink secret\n")
     (tmp_path / "acl").write_text("topic read #\n")
@@ -100,7 +100,7 @@ def test_join_adapts_the_files_to_its_host(site, tmp_path):
     assert second.files() == ours
 
 
-def test_the_key_type_changes_only_when_the_old_keys_are_removed(site):
+def test_init_changes_the_key_type_only_after_the_old_keys_are_removed(site):
     first, _, init = site
     first.run(*init)
     change = [*init, "--key-type", "rsa", "--force"]
@@ -116,7 +116,7 @@ def test_the_key_type_changes_only_when_the_old_keys_are_removed(site):
     assert first.files() == before
 
 
-def test_a_bad_invitation_writes_nothing(site, tmp_path):
+def test_join_writes_no_files_for_an_invalid_invitation(site, tmp_path):
     first, second, init = site
     first.run(*init)
     invitation = first.run("invite")
@@ -140,7 +140,7 @@ def test_a_bad_invitation_writes_nothing(site, tmp_path):
 
 
 @pytest.mark.full
-def test_wrong_arguments_are_explained(site):
+def test_invalid_arguments_of_init_and_invite_are_refused_with_advice(site):
     first, second, init = site
     for words, status, advice in [
         (["init", "--hosts", second.host.address], 1, "correct --hosts"),
@@ -156,7 +156,7 @@ def test_wrong_arguments_are_explained(site):
 
 
 @pytest.mark.full
-def test_a_limited_certificate_is_renewed_by_the_same_authority(site):
+def test_init_renews_an_expiring_certificate_with_the_same_ca(site):
     first, _, init = site
     for _ in range(2):
         first.run(*init, "--certificate-days", "30")
@@ -172,7 +172,7 @@ def test_a_limited_certificate_is_renewed_by_the_same_authority(site):
 
 
 @pytest.mark.full
-def test_each_host_keeps_the_certificate_that_the_operator_brought(site, tmp_path):
+def test_init_and_join_keep_a_certificate_that_the_operator_supplied(site, tmp_path):
     first, second, init = site
 
     def own_certificate(directory):
@@ -191,7 +191,7 @@ def test_each_host_keeps_the_certificate_that_the_operator_brought(site, tmp_pat
 
 
 @pytest.mark.full
-def test_a_host_that_is_not_in_its_own_join_list_restores_its_settings(site):
+def test_join_restores_the_settings_of_a_host_that_is_not_in_its_own_join_list(site):
     first, second, _ = site
     first.path.mkdir()
     (first.path / "dunlin.env").write_text(f"DUNLIN_JOIN={second.host.address}\nDUNLIN_NAME=old\n")
@@ -201,7 +201,7 @@ def test_a_host_that_is_not_in_its_own_join_list_restores_its_settings(site):
     assert first.files()["dunlin.env"].startswith(f"DUNLIN_JOIN={second.host.address}\nDUNLIN_NAME=old\n")
 
 
-def test_init_changes_only_what_its_flags_name(site, tmp_path):
+def test_running_init_again_changes_only_the_settings_given_as_flags(site, tmp_path):
     first, second, _ = site
     first.run("init", "--name", "gw1", "--mqtt-port", "1883", "--dns-name", "mqtt.example.org")
     with (first.path / "dunlin.yaml").open("a") as settings:
@@ -234,7 +234,7 @@ def test_init_changes_only_what_its_flags_name(site, tmp_path):
     assert first.files() == after
 
 
-def test_a_pair_refuses_what_vrrp_cannot_serve(site):
+def test_init_and_join_refuse_host_layouts_that_vrrp_cannot_serve(site):
     first, second, init = site
     first.host.ip("address", "add", "10.77.0.1/24", "dev", "lo")
     two_networks = ["init", "--hosts", "10.77.0.1,10.77.0.2", "--virtual-address", "10.89.0.100"]

@@ -13,7 +13,7 @@ UPLINK_PORT = 1999
 
 
 @pytest.mark.full
-def test_a_planned_restart_is_not_critical_but_a_dead_site_is(tmp_path):
+def test_health_is_critical_for_a_dead_site_but_not_for_a_planned_restart(tmp_path):
     reports = []
 
     def latest():

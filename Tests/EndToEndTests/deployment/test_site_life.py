@@ -65,7 +65,9 @@ def wait_until_healthy(host):
     until(lambda: not alerts(), "the pair is healthy")
 
 
-def test_a_site_grows_moves_and_is_restored(new_host, network, tmp_path):
+def test_a_site_loses_no_messages_as_it_grows_changes_addresses_and_is_restored_from_a_backup(
+    new_host, network, tmp_path
+):
     first, second, devices = new_host(1), new_host(2), Devices(network.hosts[2])
     first.run(f"systemctl stop dunlin\n{MOSQUITTO}")
     until(lambda: devices.subscribe("-E").returncode == 0, "the historian subscribes")

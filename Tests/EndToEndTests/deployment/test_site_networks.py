@@ -64,7 +64,7 @@ def test_all_clients_behind_connection_tracking_are_woken_after_a_power_cut(tmp_
 
 @two_hosts
 @pytest.mark.full
-def test_wake_continues_if_the_node_misses_its_first_requests(new_host):
+def test_the_wake_command_retries_if_the_node_does_not_answer_its_first_requests(new_host):
     host = new_host(1)
     host.run(INIT)
     until(lambda: host.has_address(VIRTUAL), "the host has the virtual address")
@@ -78,7 +78,9 @@ def test_wake_continues_if_the_node_misses_its_first_requests(new_host):
 @two_hosts
 @pytest.mark.full
 @pytest.mark.parametrize(("first_network", "label"), [("10.0.0.5", "eth0"), ("192.168.5.", "eth0:1")])
-def test_a_pair_whose_addresses_are_not_the_first_on_their_interfaces_has_one_holder(new_host, first_network, label):
+def test_exactly_one_host_holds_the_virtual_address_when_the_hosts_use_secondary_addresses(
+    new_host, first_network, label
+):
     first, second = hosts = [new_host(number) for number in (1, 2)]
     for host in (first.host, second.host):
         host.ip("-4", "address", "flush", "dev", "eth0")
@@ -102,7 +104,7 @@ def test_a_pair_whose_addresses_are_not_the_first_on_their_interfaces_has_one_ho
 
 @two_hosts
 @pytest.mark.full
-def test_a_host_with_one_address_takes_the_virtual_one_if_its_own_arrives_after_keepalived_has_started(new_host):
+def test_a_single_host_takes_the_virtual_address_if_its_own_address_appears_after_keepalived_starts(new_host):
     host = new_host(1)
     host.run(f"{INIT} --no-start; systemctl restart dunlin")
     host.host.ip("-4", "address", "flush", "dev", "eth0")

@@ -61,7 +61,7 @@ def start_first(new_host):
 
 
 @pytest.mark.timeout(400)
-def test_both_hosts_are_destroyed_in_turn_without_losing_a_message(new_host, network, tmp_path):
+def test_destroying_both_hosts_in_turn_loses_no_acknowledged_message(new_host, network, tmp_path):
     first, second = start_first(new_host), new_host(2)
     assert "The replicas are in sync." in second.run(JOIN)
     device = Device(network, tmp_path, first)
@@ -129,7 +129,7 @@ def test_three_hosts_join_and_take_a_changed_setting(new_host):
 
 
 @pytest.mark.timeout(400)
-def test_each_obstacle_is_named_and_the_command_can_be_repeated(new_host):
+def test_init_and_join_explain_each_setup_problem_and_join_succeeds_once_they_are_fixed(new_host):
     require(shutil.which("nft"), "no nftables on this machine")
     first = start_first(new_host)
     second = new_host(2)

@@ -133,7 +133,7 @@ def steady_traffic(pair, label):
     assert refused == []
 
 
-def test_status_and_health_name_the_holder(pair):
+def test_status_and_health_name_the_holder_of_the_virtual_address(pair):
     holder = name(pair.holder())
     for gateway in pair.gateways:
         assert json.loads(gateway.run("dunlin status --json"))["virtual_address"]["holders"] == [holder]
@@ -142,7 +142,7 @@ def test_status_and_health_name_the_holder(pair):
     until(lambda: health(pair)["virtual_address"] == expected, "the health message names the holder")
 
 
-def test_a_switchover_duplicates_nothing(pair):
+def test_a_switchover_of_the_virtual_address_duplicates_no_messages(pair):
     holder, standby = pair.holder(), pair.standby()
     assert f"run this command on {name(holder)}" in standby.attempt("dunlin switchover").stderr
     with steady_traffic(pair, "switchover"):
@@ -202,7 +202,7 @@ def test_a_planned_stop_refuses_no_connection_and_duplicates_nothing(pair):
 
 
 @pytest.mark.full
-def test_a_switchover_reports_the_clients_that_would_fail(pair):
+def test_a_switchover_reports_clients_that_do_not_reconnect_or_resubscribe(pair):
     with paho(pair, "") as forgetful, pair.start(PAHO_PYTHON, "plant/unused") as sound, pair.connect("gone"):
         subscribed = threading.Event()
         forgetful.on_subscribe = lambda *_: subscribed.set()
@@ -241,7 +241,7 @@ def test_a_missing_keepalived_is_reported(pair):
 
 
 @pytest.mark.full
-def test_two_holders_are_reported(pair):
+def test_an_alert_is_raised_when_both_gateways_hold_the_virtual_address(pair):
     require(shutil.which("nft"), "no nftables on this machine")
     chain = "add table ip test; add chain ip test input { type filter hook input priority 0; }"
     for gateway in pair.gateways:

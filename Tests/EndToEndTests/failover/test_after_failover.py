@@ -60,7 +60,7 @@ def test_the_will_of_a_lost_hosts_client_is_published_after_the_configured_delay
 
 
 @pytest.mark.full
-def test_the_automatic_delay_follows_the_keep_alive(cluster, network, tmp_path):
+def test_the_default_failover_will_delay_depends_on_the_clients_keep_alive(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     primary, other = nodes = hosts.start(2)
     with Watcher(other) as watcher:
@@ -77,7 +77,9 @@ def test_the_automatic_delay_follows_the_keep_alive(cluster, network, tmp_path):
 
 
 @pytest.mark.parametrize("session", [{}, full_only({"clean": True, "expiry": 0})], ids=["persistent", "clean"])
-def test_a_client_that_outlives_its_will_is_disconnected_without_a_second_one(cluster, network, tmp_path, session):
+def test_a_client_whose_will_was_published_during_a_partition_is_disconnected_without_a_second_will(
+    cluster, network, tmp_path, session
+):
     hosts = Hosts(cluster, network, tmp_path, SHORT_DELAY)
     primary, other = nodes = hosts.start(2)
     # A retained value may be sent again after a partition, so only the other will can be counted.
@@ -175,7 +177,7 @@ def test_a_client_without_unfinished_exchanges_gets_no_unsolicited_pubrel(cluste
             consumer.expect(nodes, healed=range(20))
 
 
-def test_a_merge_continues_the_other_copys_unfinished_deliveries_exactly_once(cluster, network, tmp_path):
+def test_merging_two_sessions_completes_their_unfinished_qos_2_deliveries_exactly_once(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     primary, other = nodes = hosts.start(2)
     with Consumer(primary, "worker", is_new=True) as consumer:
@@ -192,7 +194,9 @@ def test_a_merge_continues_the_other_copys_unfinished_deliveries_exactly_once(cl
 
 
 @pytest.mark.full
-def test_subscribers_get_all_repaired_values_even_beyond_a_shards_record_limit(cluster, network, tmp_path):
+def test_subscribers_get_every_retained_value_after_a_partition_even_beyond_a_shards_record_limit(
+    cluster, network, tmp_path
+):
     hosts = Hosts(cluster, network, tmp_path, ["--shards", "1"])
     primary, other = nodes = hosts.start(2)
     names = [str(number) for number in range(1100)]

@@ -46,7 +46,7 @@ def test_the_only_node_with_a_data_directory_is_given_no_default_replica_to_hold
     assert [status(node)["replicas"]["backups"][0]["name"] for node in others] == [others[1].name, others[0].name]
 
 
-def test_each_node_says_once_at_its_first_peer_what_a_failure_would_lose(cluster):
+def test_each_node_logs_once_what_its_failure_would_lose_when_its_first_peer_joins(cluster):
     first = cluster.node()
     assert NOTICE not in first.log()
     second = cluster.node(join=[first])

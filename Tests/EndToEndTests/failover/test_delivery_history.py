@@ -37,7 +37,7 @@ def drain_alone(primary, replica):
 
 
 @pytest.mark.parametrize("migrates", [False, True])
-def test_a_healthy_cluster_stores_a_history_only_after_a_migration(pair, tmp_path, migrates):
+def test_a_healthy_cluster_stores_a_delivery_history_only_after_a_migration(pair, tmp_path, migrates):
     first, second = pair
     expect_queued(first, "meter", pair, parts=range(20))
     expect_queued(second if migrates else first, "meter", pair)
@@ -51,7 +51,7 @@ def test_a_healthy_cluster_stores_a_history_only_after_a_migration(pair, tmp_pat
 
 
 @pytest.mark.full
-def test_the_history_survives_orderly_restarts(pair):
+def test_the_delivery_history_prevents_duplicates_after_graceful_restarts(pair):
     primary, replica = pair
     drain_alone(primary, replica)
     assert primary.start().terminate() == 0
@@ -99,7 +99,7 @@ def test_messages_acknowledged_before_a_partition_is_detected_are_not_repeated(c
 
 
 @pytest.mark.full
-def test_rows_survive_a_restart_and_are_deleted_when_invalid_or_unused(pair, tmp_path):
+def test_delivery_history_rows_survive_a_restart_unless_they_are_invalid_or_unused(pair, tmp_path):
     primary, replica = pair
     data = tmp_path / "data0"
     drain_alone(primary, replica)

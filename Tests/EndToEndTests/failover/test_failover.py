@@ -49,7 +49,7 @@ def has_data(request):
     return request.param == "data"
 
 
-def test_a_client_of_a_killed_node_finds_its_session_at_any_other(nodes):
+def test_a_client_of_a_killed_node_resumes_its_session_on_another_node(nodes):
     first, *others = nodes
     topic = unique("kept")
     with Client(first, "away", clean=False, expiry=3600) as subscriber:

@@ -60,7 +60,7 @@ def incomplete(node):
 
 
 @pytest.mark.parametrize("end", [crash, stop])
-def test_each_kind_of_subscriber_gets_what_it_missed_and_nobody_else_does(start, end):
+def test_a_failover_replay_reaches_only_the_subscribers_that_missed_the_messages(start, end):
     a, b = start(2)
     kinds = [(f"panel-{version}-{qos}", version, qos) for version in (4, 5) for qos in range(3)] + [("", 4, 0)]
     old = [subscriber(a, name, "plant/#", "commands", version=version, qos=qos) for name, version, qos in kinds]
@@ -225,7 +225,7 @@ def test_a_client_that_returns_to_its_restarted_node_gets_a_replay(start):
     assert payloads(subscriber(a, "panel", "plant/#"), a) == ["1", large, "2"]
 
 
-def test_retained_values_take_their_places_in_a_replay(start):
+def test_a_failover_replay_delivers_retained_values_in_publication_order(start):
     a, b = start(2)
     for topic in ("changed", "earlier", "cleared", "quiet"):
         put(b, f"plant/{topic}", "old", retain=True)
@@ -279,7 +279,7 @@ def test_an_overflow_keeps_the_newest_messages_and_is_reported(start):
     until(lambda: incomplete(b) == 1, "the overflow is counted")
 
 
-def test_a_client_that_returns_too_late_gets_nothing_old(start):
+def test_a_client_that_returns_after_the_replay_time_gets_no_replay(start):
     a, b = start(2, "--failover-replay-time", "1")
     with subscriber(a, "panel", "plant/#"):
         stop(a)
@@ -316,6 +316,6 @@ def test_each_client_is_told_what_a_failover_would_cost_it(start):
 
 
 @pytest.mark.parametrize("topic_filter", ["a/#/b", "$SYS/#", "$share/g/a"])
-def test_an_unusable_filter_is_refused(topic_filter):
+def test_an_invalid_failover_replay_filter_is_refused(topic_filter):
     done = command("--failover-replay", topic_filter)
     assert done.returncode == 64 and "such as 'plant/#'" in done.stderr

@@ -25,7 +25,7 @@ def message(number: int) -> tuple[str, bytes]:
 
 
 @pytest.mark.full
-def test_many_dashboards_get_all_of_a_large_replay_and_no_client_is_refused_under_a_low_memory_mark(
+def test_many_subscribers_get_a_complete_large_replay_without_exceeding_the_memory_high_water_mark(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     stopped, survivor = cluster_with_copies(cluster, tmp_path, has_data=True, hosts=[None, None], flags=FLAGS)

@@ -73,7 +73,9 @@ def receive(client):
 
 
 @pytest.mark.parametrize(("count", "failure"), [(2, "killed"), (3, "killed"), (3, "silent")])
-def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp_path, sockets, count, failure):
+def test_in_a_reconnect_storm_after_a_failover_all_sessions_resume_and_wills_precede_new_messages(
+    cluster, tmp_path, sockets, count, failure
+):
     failing, *others = nodes = cluster_with_copies(cluster, tmp_path, True, [None] * count)
     watcher = sockets.enter_context(wire.Raw(others[-1].mqtt))
     watcher.connect("watcher", version=4)

@@ -52,7 +52,7 @@ def has_published(node):
 
 
 @pytest.mark.parametrize(("network", "rounds"), [(2, 1), full_only(2, 2), full_only(3, 1)], indirect=["network"])
-def test_an_unplugged_standby_reports_no_device_dead(cluster, network, tmp_path, rounds):
+def test_an_unplugged_standby_delivers_no_false_wills_to_subscribers_on_other_nodes(cluster, network, tmp_path, rounds):
     hosts = Hosts(cluster, network, tmp_path, ["--failover-will-delay", "2"])
     active, standby, *others = nodes = hosts.start(len(network.hosts))
     with contextlib.ExitStack() as stack:
@@ -85,7 +85,9 @@ def test_an_unplugged_standby_reports_no_device_dead(cluster, network, tmp_path,
 @pytest.mark.full
 @pytest.mark.parametrize("network", [2], indirect=True)
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_bridge_corrects_a_will_that_it_has_forwarded(cluster, network, tmp_path, restarts):
+def test_a_false_will_that_a_bridge_forwarded_during_a_partition_is_corrected_afterwards(
+    cluster, network, tmp_path, restarts
+):
     with contextlib.ExitStack() as stack:
         remote = stack.enter_context(remote_broker("mosquitto", tmp_path))
         uplinks = [stack.enter_context(Uplink(remote, host.prefix, 1883)) for host in network.hosts]

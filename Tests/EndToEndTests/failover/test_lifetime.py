@@ -417,7 +417,9 @@ def disks(network, tmp_path):
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_a_pair_fails_over_after_every_step_of_its_life(cluster, network, disks, tmp_path, seed):
+def test_a_pair_fails_over_correctly_after_every_step_of_years_of_simulated_maintenance(
+    cluster, network, disks, tmp_path, seed
+):
     remote = network.hosts[2]
     with remote.inside():
         broker = Mosquitto(tmp_path, address=remote.address)

@@ -67,7 +67,7 @@ def test_a_failover_needs_no_valid_certificate(site):
 
 @pytest.mark.full
 @pytest.mark.parametrize("is_expired", [False, True])
-def test_nodes_that_cannot_verify_each_other_wait_only_once_and_lose_nothing(site, is_expired):
+def test_nodes_with_invalid_link_certificates_do_not_wait_for_each_message_and_lose_none(site, is_expired):
     a, b = start_with_certificates(site)
     leave_session(a, "historian", "data")
     leave_session(b, "panel", "data")
@@ -108,7 +108,7 @@ def test_a_failover_needs_only_the_documented_ports(cluster, network, tmp_path, 
 
 @pytest.mark.parametrize("absence", [10 * DAY, full_only(0)])
 @pytest.mark.parametrize("failure", ["spare", full_only("site")])
-def test_a_spare_with_an_old_date_is_not_taken_for_its_predecessor(site, absence, failure):
+def test_a_replacement_node_with_an_old_date_is_not_mistaken_for_its_predecessor(site, absence, failure):
     a, b = site.start()
     leave_session(b, "logger", "log")
     put(b, "log", *range(100))
@@ -213,7 +213,7 @@ def test_a_connected_subscriber_gets_the_messages_of_a_long_partition(site):
     expect_numbers(a, "historian", NUMBERS, HOUR)
 
 
-def test_data_that_was_set_aside_can_be_restored(site, tmp_path):
+def test_the_retired_data_of_a_forgotten_node_can_be_restored_through_a_backup(site, tmp_path):
     a, b = site.start()
     put(b, "plant/alarm", "active", retain=True)
     b.kill()
@@ -253,7 +253,9 @@ def test_a_node_that_was_forgotten_while_it_ran_keeps_its_data(site):
 
 
 @pytest.mark.full
-def test_an_exhausted_budget_is_reported_until_the_node_is_forgotten(cluster, network, tmp_path):
+def test_too_many_deletions_during_a_nodes_absence_raise_an_alert_until_the_node_is_forgotten(
+    cluster, network, tmp_path
+):
     site = Site(cluster, network, tmp_path, ["--max-retained-messages", "2"])
     a, b = site.start()
     b.kill()
@@ -299,7 +301,7 @@ def test_a_wrong_date_at_boot_expires_no_session(site, box, error):
 
 
 @pytest.mark.parametrize("error", [0, -3 * DAY, full_only(None)])
-def test_an_outage_counts_once_the_date_is_known(site, box, error):
+def test_downtime_counts_toward_expiry_once_the_clock_is_corrected(site, box, error):
     def order(number, expiry):
         with Flow(box, "", version=5, clean=True, expiry=0) as flow:
             flow.send(publish(f"plant/{number}", str(number).encode(), 1, props=b"\x02" + u32(expiry), retain=True))

@@ -27,7 +27,7 @@ def reason_code(node, topic, size=1):
 
 
 @pytest.mark.parametrize("count", [3, full_only(2)])
-def test_a_cluster_restarts_in_the_order_in_which_it_stopped(cluster, tmp_path, count):
+def test_messages_for_stopped_nodes_are_delivered_once_when_the_cluster_restarts_node_by_node(cluster, tmp_path, count):
     # Any duplicate in a queue would displace a message.
     nodes = start(cluster, [tmp_path / str(number) for number in range(count)], ["--max-queued-messages", "50"])
     for node in nodes:
@@ -45,7 +45,7 @@ def test_a_cluster_restarts_in_the_order_in_which_it_stopped(cluster, tmp_path, 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
 @pytest.mark.parametrize("how", ["sigterm", "power"])
-def test_an_isolated_node_restarts(cluster, network, tmp_path, seed, how):
+def test_messages_that_an_isolated_node_acknowledged_survive_its_restart(cluster, network, tmp_path, seed, how):
     hosts = Hosts(cluster, network, tmp_path)
     owner, _, edge = nodes = hosts.start(3, can_lose_power=True)
     with Consumer(owner, "store", is_new=True) as consumer:
@@ -57,14 +57,14 @@ def test_an_isolated_node_restarts(cluster, network, tmp_path, seed, how):
         consumer.expect(nodes, parts=range(60))
 
 
-def test_without_replica_reject_applies_to_the_outbox(cluster, tmp_path):
+def test_the_without_replica_reject_policy_also_refuses_messages_for_the_outbox(cluster, tmp_path):
     holder, _ = survivor_without_replica(cluster, tmp_path, ["--replicas", "1", "--without-replica", "reject"])
     assert reason_code(holder, "data/parts") == QUOTA_EXCEEDED
     assert reason_code(holder, "other") < 0x80
 
 
 @pytest.mark.full
-def test_a_full_disk_refuses_messages_and_still_drains(cluster, tmp_path):
+def test_an_outbox_on_a_full_disk_refuses_new_messages_and_delivers_stored_messages(cluster, tmp_path):
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(tmp_path / "disk", "size=32m")
     try:
@@ -79,7 +79,7 @@ def test_a_full_disk_refuses_messages_and_still_drains(cluster, tmp_path):
         disk.unmount()
 
 
-def test_forgetting_a_member_discards_and_counts_its_messages(cluster, tmp_path):
+def test_forgetting_a_member_discards_and_counts_the_messages_in_its_outbox(cluster, tmp_path):
     holder, owner = survivor_without_replica(cluster, tmp_path, ports=FREE)
     send(holder, "parts", range(20))
     assert outbox(holder) == {owner.name: 20}

@@ -176,7 +176,7 @@ def test_planned_restarts_drop_nothing_from_a_deep_queue(small_site):
     assert sum(status(box)["broker"]["queued_messages"] for box in (a, b)) == count
 
 
-def test_a_failover_without_a_loss_reports_none(site):
+def test_a_failover_that_loses_no_messages_raises_no_link_dropped_alert(site):
     a, b = site.start()
     with contextlib.ExitStack() as valves:
         for number in range(4):

@@ -95,7 +95,7 @@ def test_a_slow_subscriber_gets_the_messages_that_were_still_in_its_stopped_node
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)
-def test_the_replay_includes_the_messages_that_a_failed_node_was_behind_with(cluster, network):
+def test_a_failover_replay_includes_messages_that_the_failed_node_had_not_yet_delivered(cluster, network):
     a, b = (
         cluster.node(join=cluster.nodes[:1], flags=FLAGS, address=host.address, prefix=host.prefix)
         for host in network.hosts
@@ -121,7 +121,9 @@ def test_the_replay_includes_the_messages_that_a_failed_node_was_behind_with(clu
 @pytest.mark.full
 @pytest.mark.parametrize("is_crash", [False, True], ids=["stop", "crash"])
 @pytest.mark.parametrize("is_old_first", [True, False], ids=["from the last release", "to the last release"])
-def test_the_last_release_and_this_one_replay_for_each_other(cluster, monkeypatch, is_old_first, is_crash):
+def test_failover_replay_works_in_both_directions_between_the_last_release_and_the_current_build(
+    cluster, monkeypatch, is_old_first, is_crash
+):
     def add(is_old):
         with monkeypatch.context() as patch:
             if is_old:

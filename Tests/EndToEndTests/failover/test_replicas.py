@@ -81,7 +81,7 @@ def test_messages_with_only_some_of_their_replicas_are_counted(cluster):
     assert (replicas["under_replicated"], replicas["unsafe"]) == (3, 0)
 
 
-def test_publishes_are_acknowledged_with_a_replica_node_and_soon_after_it_is_killed(pair):
+def test_publishes_are_still_acknowledged_and_counted_as_unsafe_after_the_replica_node_is_killed(pair):
     first, second, _ = pair
     keep_session(first)
     with RawSession(first, "publisher") as publisher:

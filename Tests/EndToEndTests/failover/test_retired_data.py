@@ -92,7 +92,7 @@ def test_messages_that_a_forgotten_node_has_delivered_are_not_repeated(site):
 
 
 @pytest.mark.parametrize("error", [-YEAR, full_only(0)])
-def test_a_node_that_has_served_nobody_brings_nothing_back(site, error):
+def test_a_retired_node_that_served_no_clients_restores_no_old_state(site, error):
     a, b = site.boxes
     site.boot(a, error=error, is_plugged=False)
     site.plug(a)

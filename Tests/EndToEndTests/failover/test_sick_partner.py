@@ -18,7 +18,7 @@ from support.sensor import Sensor
 from support.tiers import full_only
 
 
-def test_publishers_do_not_depend_on_a_standby_with_a_full_disk(cluster, tmp_path):
+def test_publishers_are_still_acknowledged_when_the_standbys_disk_is_full(cluster, tmp_path):
     require(os.geteuid() == 0, "mounts need root")
     with contextlib.ExitStack() as stack:
         disk = SmallDisk(tmp_path / "disk", "size=64m")
@@ -53,7 +53,7 @@ def test_publishers_do_not_depend_on_a_standby_with_a_full_disk(cluster, tmp_pat
         full_only(FAIL_SYNC, errno.EIO, False),
     ],
 )
-def test_a_replica_survives_errors_of_its_disk(cluster, tmp_path, which, error, recovers):
+def test_a_replica_survives_disk_errors_on_its_node(cluster, tmp_path, which, error, recovers):
     disk = Disk(tmp_path / "power")
     active = cluster.node(flags=["--data", str(tmp_path / "data")])
     standby = cluster.node(join=[active], flags=["--data", disk.data], environment=disk.environment)

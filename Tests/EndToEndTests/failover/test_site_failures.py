@@ -27,7 +27,7 @@ def test_a_replica_survives_a_power_failure_of_both_nodes(cluster, tmp_path, see
 
 
 @pytest.mark.full
-def test_a_zone_may_fail_as_soon_as_the_check_passes(cluster, tmp_path):
+def test_a_whole_zone_can_fail_without_message_loss_once_the_strict_check_passes(cluster, tmp_path):
     def start(name, zone):
         flags = ["--data", str(tmp_path / name), "--zone", zone, "--drain-time", "0"]
         return cluster.node(name, join=cluster.nodes[:1], flags=flags)

@@ -80,7 +80,9 @@ def test_a_will_that_is_delayed_on_its_way_to_a_third_node_never_follows_the_bir
     ("fault", "has_replicas"), [full_only("pause", False), ("pause", True), ("kill", False), full_only("kill", True)]
 )
 @pytest.mark.matrix(every=2)
-def test_a_returning_node_leaves_only_absent_devices_offline(cluster, tmp_path, sockets, fault, has_replicas):
+def test_after_a_failed_node_returns_only_devices_that_did_not_reconnect_are_shown_offline(
+    cluster, tmp_path, sockets, fault, has_replicas
+):
     hosts = [None] * 3
     nodes = cluster_with_copies(cluster, tmp_path, True, hosts) if has_replicas else start(cluster, hosts, tmp_path)
     failing, second, third = nodes
@@ -153,7 +155,7 @@ def test_a_birth_at_qos_0_does_not_overtake_a_queued_will(cluster, sockets, over
     assert watcher.states["device"] == (["online"] * 3 if overflows else ["online", *CYCLE * 2])
 
 
-def test_a_refused_connection_supersedes_nothing(cluster, sockets):
+def test_a_refused_connection_does_not_cancel_the_will_of_the_connected_client(cluster, sockets):
     first, second = nodes = start(cluster, [None] * 2)
     watchers = watch(sockets, nodes)
     device = accepted(dial(sockets, first, "device"))

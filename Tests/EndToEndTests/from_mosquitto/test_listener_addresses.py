@@ -52,7 +52,7 @@ def test_a_listener_accepts_connections_on_the_expected_addresses(tmp_path, line
     succeed(*CHECK, "--config", tmp_path / "dunlin.yaml")
 
 
-def test_the_check_tries_every_address_of_a_name():
+def test_config_check_tries_every_address_of_a_listeners_host_name():
     require(has_ipv6(), "the loopback interface has no IPv6 address")
     with socket.create_server((V6, 0), family=socket.AF_INET6) as taken:
         listener = ["--mqtt-bind", "localhost", "--mqtt-port", taken.getsockname()[1]]

@@ -423,7 +423,9 @@ def test_session_user_does_not_override_the_users_in_a_file(cluster, tmp_path, v
 
 
 @pytest.mark.parametrize("has_older_session", [False, full_only(True)])
-def test_a_backlog_without_a_bridge_is_reported(pair, cluster, tmp_path, name, has_older_session):
+def test_import_reports_a_mosquitto_bridge_backlog_that_is_not_assigned_to_a_bridge(
+    pair, cluster, tmp_path, name, has_older_session
+):
     """mosquitto 2.0.11 saves a bridge with the listener port of the session before it, if that has one."""
     remote = cluster.node()
     bridge = ["connection uplink", f"address {remote.host}", "remote_clientid edge", "notifications false"]

@@ -20,7 +20,7 @@ CASES = {
 
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.matrix(every=3)
-def test_the_output_is_short_and_escaped(tmp_path, name):
+def test_converting_an_oversized_mosquitto_configuration_gives_short_escaped_output(tmp_path, name):
     text, status, words = CASES[name]
     (tmp_path / "empty.conf").touch()
     (tmp_path / "main").write_text(text.replace("FOLDER", str(tmp_path)))

@@ -102,7 +102,7 @@ def test_a_file_with_windows_line_endings_and_encoding_is_translated(translate, 
     assert translate(OPEN.replace("\n", "\r\n"), encoding) == translate(OPEN)
 
 
-def test_included_files_count_in_mosquittos_order(translate, tmp_path):
+def test_included_files_are_read_in_the_same_order_as_in_mosquitto(translate, tmp_path):
     (tmp_path / "d").mkdir()
     for name, seconds in {"a.conf": 1, "B.conf": 2, "c.txt": 3}.items():
         (tmp_path / "d" / name).write_text(f"sys_interval {seconds}\n")
@@ -124,7 +124,7 @@ def test_included_files_count_in_mosquittos_order(translate, tmp_path):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_a_listener_that_would_be_more_open_stays_closed(translate, lines):
+def test_a_listener_is_disabled_if_translation_would_weaken_its_access_control(translate, lines):
     yaml, settings = translate(f"per_listener_settings true\n{OPEN}acl_file /acl\n{OPEN.replace('3', '4')}{lines}")
     assert [value for key, value in settings.items() if key.endswith(".port")] == ["1883"]
     assert "This listener is disabled" in yaml and "#  port: 1884" in yaml

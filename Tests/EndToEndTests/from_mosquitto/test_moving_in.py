@@ -77,7 +77,7 @@ def test_an_import_replaces_sessions_that_no_client_has_used_since_the_trial_imp
     assert [message.payload for message in retained(node, "state/#", 2)] == [b"second", b"own"]
 
 
-def test_everything_that_is_left_out_is_reported(cluster, tmp_path):
+def test_import_reports_every_session_message_and_property_that_it_skips(cluster, tmp_path):
     content = (CONTENT_TYPE, "t" * 200)
     with mosquitto(tmp_path) as broker, Session(broker, "clean", clean=True, version=4) as unsaved:
         unsaved.subscribe("orders", 1)
@@ -111,7 +111,7 @@ def test_a_running_bridge_forwards_an_imported_backlog_once(cluster, tmp_path, i
         assert inbox.collect(node, remote, 1) == list(range(100))
 
 
-def test_restored_values_reach_only_the_topics_that_the_remote_lacks(cluster, tmp_path):
+def test_a_bridge_forwards_imported_retained_values_only_for_topics_that_the_remote_lacks(cluster, tmp_path):
     with remote_broker("dunlin", tmp_path) as remote, Uplink(remote) as uplink:
         send(remote, "config/a", b"new", retain=True)
         uplink.fail()
@@ -126,7 +126,7 @@ def test_restored_values_reach_only_the_topics_that_the_remote_lacks(cluster, tm
             assert [message.payload for message in retained(broker, "config/#", 2)] == [b"new", b"old"]
 
 
-def test_init_waits_for_mosquitto_and_for_corrections(cluster, tmp_path):
+def test_init_refuses_to_migrate_until_mosquitto_is_stopped_and_untranslated_settings_are_reviewed(cluster, tmp_path):
     site = tmp_path / "site"
 
     def init(*flags):

@@ -41,7 +41,7 @@ def matching(items, expected):
 
 
 @pytest.mark.parametrize("expected", [*QUICK, *map(full_only, SLOW)], indirect=True)
-def test_an_alert_is_raised_and_cleared(expected):
+def test_an_alert_appears_in_the_api_check_and_metrics_and_clears_after_the_repair(expected):
     node = expected.node
     (alert,) = until(lambda: matching(alerts(node), expected), "the API has the alert")
     assert alert["advice"]

@@ -87,7 +87,7 @@ def test_settings_report_their_sources(three):
         assert settings["drain-notice"] == {"value": "0"}
 
 
-def test_wrong_parameters_are_named(three):
+def test_an_api_error_names_the_invalid_parameter(three):
     for path, parameters, word in [
         ("clients", {"serch": "a"}, "'serch'"),
         ("clients", {"state": "asleep"}, "connected or disconnected"),

@@ -107,7 +107,7 @@ def test_a_login_has_each_nodes_own_permission_until_logout(pair):
 
 
 @pytest.mark.parametrize("user", ["disable", full_only("delete"), full_only("ban"), "passwd"])
-def test_a_revocation_ends_logins_and_streams_for_good(pair, user):
+def test_revoking_a_user_permanently_ends_its_console_logins_and_event_streams(pair, user):
     add_user(pair[0], user)
     caller = console_login(pair[0], user)
     until(lambda: caller.right(pair[1]), "both nodes know the login")
@@ -127,7 +127,7 @@ def test_a_revocation_ends_logins_and_streams_for_good(pair, user):
         assert [caller.right(node) for node in pair] == [None, None]
 
 
-def test_logins_outlive_their_node_and_changes_name_it_as_pending(cluster, tmp_path):
+def test_console_logins_outlive_their_node_and_changes_report_the_dead_node_as_pending(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2, ports=FREE, users=False)
     assert do(first, "POST", "ban?kind=client&value=c")[0] == 401
     kept, ended = Caller(token_of(second)), Caller(token_of(second))
@@ -150,7 +150,7 @@ def test_logins_are_not_shared_without_authenticated_links(cluster):
     assert caller(first, "POST", "ban", kind="client", value="c")[0] == 409
 
 
-def test_a_keep_out_ban_survives_a_crash(cluster, tmp_path):
+def test_a_client_ban_set_with_the_keep_out_parameter_survives_a_crash(cluster, tmp_path):
     flags = ["--data", str(tmp_path / "data")]
     node = cluster.node("kept", ports=FREE, flags=flags)
     for client, seconds in [("a/é b", 3600), ("lifted", 3600), ("lifted", 0)]:

@@ -37,7 +37,7 @@ def node(shared_cluster, tmp_path_factory):
 
 
 @pytest.mark.parametrize("permission", REQUESTS)
-def test_a_narrow_token_allows_only_its_requests(node, permission):
+def test_a_token_with_one_permission_allows_only_the_requests_that_need_that_permission(node, permission):
     api = Caller(token(permission))
     for needed, (method, path, body, parameters) in REQUESTS.items():
         assert api(node, method, path, body, **parameters)[0] == (200 if needed == permission else 403), needed
@@ -66,7 +66,7 @@ def test_failed_logins_are_limited(node):
     node.wait_for_log("by=bob.*console login failed")
 
 
-def test_node_token_logs_nobody_out(cluster, tmp_path):
+def test_repeating_the_token_command_ends_no_existing_login(cluster, tmp_path):
     flags = ["--users", "--data", str(tmp_path / "data"), "--console-user=ann"]
     node = cluster.node(ports={**FREE, "gossip": "off", "link": "off"}, flags=flags)
     add_user(node, "ann")

@@ -24,7 +24,7 @@ def pair(shared_cluster):
     return first, shared_cluster.node(ports=FREE, join=[first])
 
 
-def test_a_message_reaches_another_node_and_is_logged_without_its_payload(pair):
+def test_a_message_published_through_the_api_reaches_another_node_and_is_logged_without_its_payload(pair):
     topic = unique("press")
     with Client(pair[1]) as reader:
         reader.subscribe(topic, qos=2)
@@ -45,7 +45,7 @@ def test_a_message_reaches_another_node_and_is_logged_without_its_payload(pair):
     assert "recipe" not in pair[0].log()
 
 
-def test_invalid_requests_are_explained(pair):
+def test_invalid_publish_requests_are_refused_with_a_reason(pair):
     for fields, expected, text in [
         ({"topic": ""}, 400, "empty"),
         ({"topic": "a/#"}, 400, "wildcard"),
@@ -67,7 +67,7 @@ def test_invalid_requests_are_explained(pair):
     assert post(pair[0], {"Origin": "http://other.example"}, topic="a", payload="x")[0] == 403
 
 
-def test_a_restricted_node_requires_an_operator(cluster, tmp_path):
+def test_publishing_through_the_api_needs_the_operate_permission_on_a_node_with_an_acl(cluster, tmp_path):
     acl, tokens = tmp_path / "acl", tmp_path / "tokens"
     acl.write_text("topic read #\n")
     tokens.write_text(f"view {TOKEN}\n")

@@ -127,7 +127,7 @@ def test_a_draining_node_is_live_but_not_ready(cluster):
         assert ask(first, "/livez") == (200, "ok\n")
 
 
-def test_a_node_gives_notice_before_it_drains(cluster):
+def test_a_node_reports_draining_but_accepts_clients_during_the_drain_notice(cluster):
     first = cluster.node(ports=FREE, flags=["--drain-notice", "3600"])
     cluster.node(join=[first])
     with Client(first):

@@ -31,7 +31,7 @@ class ConsoleNode(ConfiguredNode):
 
 @pytest.mark.parametrize("name", SETTINGS)
 @pytest.mark.matrix(every=2)
-def test_anonymous_access_follows_the_listeners(cluster, tmp_path, name):
+def test_anonymous_console_access_is_no_more_open_than_the_mqtt_listeners(cluster, tmp_path, name):
     settings, status = SETTINGS[name]
     (tmp_path / "empty").touch(0o600)
     make_authority(tmp_path, [HOST])

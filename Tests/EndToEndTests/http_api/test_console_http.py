@@ -86,7 +86,7 @@ def test_a_connection_that_cannot_be_reused_is_closed_after_the_response(connect
     assert connection.input.read() == b""
 
 
-def test_a_waiting_client_is_asked_for_the_body(connection):
+def test_a_request_with_expect_100_continue_gets_an_interim_response(connection):
     assert connection.status(POST + b"Content-Length: 11\r\nExpect: 100-continue\r\n\r\n") == 100
     assert connection.status(b'{"key":"x"}') == 401
     assert connection.status(LIVE) == 200
@@ -103,7 +103,7 @@ def test_an_absolute_url_overrides_the_host_header(node):
     assert ask(node, "http://other.example/api/v1/clients", {"Host": "localhost"})[0] == 421
 
 
-def test_responses_are_dated(connection):
+def test_http_responses_have_a_current_date_header(connection):
     before = int(time.time())
     assert connection.status(LIVE) == 200
     seconds = range(before, int(time.time()) + 1)
@@ -118,7 +118,7 @@ def test_entity_tags_are_compared_weakly(node, connection):
 
 
 @pytest.mark.parametrize("name", ["X-Real-IP", "x-forwarded-proto", "X-Forwarded-Host", "True-Client-IP"])
-def test_a_forwarded_request_is_not_anonymous(node, connection, name):
+def test_a_request_forwarded_by_a_proxy_gets_no_anonymous_access(node, connection, name):
     assert ask(node, "/metrics", {name: "x"})[0] == 401
     assert connection.status(request(Host="localhost", **{name: "x"})) == 401
     assert ask(node, "/metrics", {name: "x", "Authorization": f"Bearer {TOKEN}"})[0] == 200

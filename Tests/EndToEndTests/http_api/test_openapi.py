@@ -8,7 +8,7 @@ from support.dunlin import Client
 from support.openapi import DOCUMENT, PATHS, SOURCE, resolved, validate_response
 
 
-def test_a_node_serves_the_source_file(cluster):
+def test_a_node_serves_the_openapi_document_unchanged(cluster):
     assert ask(cluster.node(ports=FREE), "/api/v1/openapi.json") == (200, SOURCE.read_text())
 
 

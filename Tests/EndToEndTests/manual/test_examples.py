@@ -43,7 +43,7 @@ def example(tmp_path):
         tool.__exit__()
 
 
-def test_gateway_prints_what_is_published(example):
+def test_the_gateway_example_prints_matching_messages(example):
     gateway = example("Gateway")
     publish("-t", "elsewhere", "-m", "1")
     publish("-t", "plant/line1/temperature", "-m", "21.5")
@@ -73,7 +73,7 @@ def test_the_accounts_example_authenticates_against_a_database(example, tmp_path
     assert "Not authorized" in elsewhere.stderr
 
 
-def test_packets_are_encoded_and_decoded():
+def test_the_packets_example_encodes_and_decodes_a_publish():
     done = subprocess.run(program("Packets"), capture_output=True, text=True, check=True, timeout=PATIENCE)
     assert done.stdout == "plant/press-4 on\n"
 
@@ -92,7 +92,7 @@ def test_the_press_example_receives_its_orders(cluster):
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)
-def test_member_joins_a_node(cluster, network):
+def test_the_member_example_joins_a_cluster(cluster, network):
     first, second = network.hosts
     node = cluster.node(address=first.address, prefix=first.prefix, ports={"gossip": 7946})
     with Tool([*second.prefix, *program("Member", first.address)]) as member:

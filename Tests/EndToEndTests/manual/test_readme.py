@@ -150,7 +150,7 @@ def setup_commands() -> list[str]:
     return step("Set up the cluster").replace("\\\n", "").splitlines()
 
 
-def test_the_recipe_has_at_most_six_simple_commands():
+def test_the_guide_to_securing_a_cluster_needs_at_most_six_simple_commands():
     commands = setup_commands()
     assert len(commands) <= 6
     for command in commands:
@@ -178,7 +178,9 @@ class Foreground(Node):
     indirect=["network"],
 )
 @pytest.mark.full
-def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_path):
+def test_following_the_security_guide_gives_a_cluster_that_refuses_unauthorized_clients(
+    servers, as_service, shell, cluster, tmp_path
+):
     """Only scp, systemd, host names and the typing of secrets are simulated."""
     path = f"{shell.folder}/.build:{ENVIRONMENT['PATH']}"
     generate, start, *changes = setup_commands()

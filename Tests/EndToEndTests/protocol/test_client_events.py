@@ -47,7 +47,7 @@ def test_events_reach_another_node_with_the_documented_fields(pair):
         assert events(watcher, 2)[1]["reason"] == "connection-lost"
 
 
-def test_takeovers_are_ordered_per_node(pair):
+def test_each_node_publishes_the_client_events_of_takeovers_in_order(pair):
     name, count = unique("press"), scaled(20, 200)
     with Client(pair[0]) as watcher, ExitStack() as stack:
         watch(watcher, [name], pair)

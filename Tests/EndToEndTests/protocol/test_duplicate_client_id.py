@@ -21,7 +21,7 @@ def reconnect(node, options):
 @pytest.mark.parametrize("session", SESSIONS)
 @pytest.mark.parametrize("size", [1, 2])
 @pytest.mark.matrix(every=3)
-def test_repeated_takeovers_are_summarized(cluster, size, session):
+def test_repeated_takeovers_of_one_client_id_log_a_warning_instead_of_a_line_each(cluster, size, session):
     nodes = cluster.grow(size)
     with ThreadPoolExecutor() as pool:
         list(pool.map(reconnect, [nodes[0], nodes[-1]], [SESSIONS[session]] * 2))

@@ -56,7 +56,7 @@ def start_replay(raw, session):
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("session", [CLEAN, PERSISTENT], ids=["clean", "persistent"])
 @pytest.mark.matrix(every=4)
-def test_live_messages_wait_for_a_slow_replay(cluster, session, qos):
+def test_live_messages_wait_until_a_slow_subscriber_has_received_the_retained_messages(cluster, session, qos):
     node, retained, live = cluster.node(), numbered("r", 200), numbered("live", 20)
     send(node, retained, max(qos, 1), retain=True)
     with Raw(node.mqtt) as raw:
@@ -95,7 +95,7 @@ def test_retained_messages_still_precede_live_ones_after_a_reconnect(cluster, tm
         expect(raw, retained, live)
 
 
-def test_an_updated_topic_does_not_go_back_in_time(cluster):
+def test_a_topic_updated_during_retained_delivery_never_yields_an_older_value_after_a_newer_value(cluster):
     node, retained = cluster.node(flags=["--shards", "1"]), numbered("r", 200)
     updates = [(retained[-1][0], value) for value in (b"1", b"2", b"3")]
     send(node, retained, 1, retain=True)
@@ -106,7 +106,7 @@ def test_an_updated_topic_does_not_go_back_in_time(cluster):
 
 
 @pytest.mark.parametrize("session", [CLEAN, PERSISTENT], ids=["clean", "persistent"])
-def test_nothing_is_lost_at_the_limit(cluster, session):
+def test_retained_and_live_messages_all_arrive_when_the_retained_messages_exceed_the_queue_limit(cluster, session):
     node, retained, live = cluster.node(flags=["--max-queued-messages", "100"]), numbered("r", 300), numbered("l", 70)
     send(node, retained, 1, retain=True)
     with Raw(node.mqtt) as raw:

@@ -71,7 +71,7 @@ def sites(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("scheme", ["mqtt", full_only("mqtts"), full_only("ws"), "wss"])
-def test_an_upload_outlasts_the_keep_alive(sites, scheme):
+def test_a_publish_that_takes_longer_than_the_keep_alive_to_arrive_is_acknowledged(sites, scheme):
     with sites.open(scheme) as raw, sites.slow_toward(sites.far):
         raw.connect("camera", version=4, keep_alive=1)
         raw.send(wire.publish("camera", bytes(16_000), 1, version=4))
@@ -79,7 +79,7 @@ def test_an_upload_outlasts_the_keep_alive(sites, scheme):
 
 
 @pytest.mark.full
-def test_a_subscribe_packet_outlasts_the_keep_alive(sites):
+def test_a_subscribe_that_takes_longer_than_the_keep_alive_to_arrive_is_acknowledged(sites):
     filters = [f"plant/{number}".ljust(160, "x") for number in range(100)]
     with sites.open("mqtt") as raw, sites.slow_toward(sites.far):
         raw.connect("historian", version=4, keep_alive=1)
@@ -104,14 +104,14 @@ def test_an_upload_that_slows_to_a_trickle_is_closed(sites, scheme):
 
 @pytest.mark.full
 @pytest.mark.parametrize("scheme", ["mqtt", "wss"])
-def test_the_client_library_completes_an_upload(sites, scheme):
+def test_the_client_library_sends_a_message_that_takes_longer_than_the_keep_alive(sites, scheme):
     with sites.slow_toward(sites.far):
         output = sites.run("pub", scheme, "-s", payload=bytes(20 * BYTES_PER_SECOND))
     assert output.count(b"CONNACK") == 1 and b"PUBACK" in output
 
 
 @pytest.mark.full
-def test_the_client_library_completes_a_download_in_one_frame(sites):
+def test_the_client_library_receives_a_websocket_frame_that_takes_longer_than_the_keep_alive(sites):
     payload = b"x" * 20 * BYTES_PER_SECOND
     with sites.far.inside():
         send(sites.broker, "camera", payload, retain=True)
@@ -122,7 +122,7 @@ def test_the_client_library_completes_a_download_in_one_frame(sites):
 
 @pytest.mark.full
 @pytest.mark.parametrize("direction", ["out", "in"])
-def test_a_bridge_completes_a_transfer(cluster, tmp_path, sites, direction):
+def test_a_bridge_transfers_a_message_that_takes_longer_than_the_keep_alive(cluster, tmp_path, sites, direction):
     payload = b"x" * 12 * BYTES_PER_SECOND
     url = f"ws://{sites.broker.ready['ws']}"
     flags = configure(tmp_path / "dunlin.yaml", hq=settings(url, keep_alive=3, out="out/#", in_="in/#"))

@@ -34,7 +34,7 @@ def test_the_last_births_are_retained_on_all_nodes_and_cannot_be_forged(cluster)
     assert retained(second, "spBv1.0/#") == {}
 
 
-def test_a_certificate_is_as_readable_as_its_original(cluster, tmp_path):
+def test_a_retained_birth_certificate_needs_read_permission_for_its_original_topic(cluster, tmp_path):
     acl = tmp_path / "acl"
     acl.write_text("topic write #\ntopic read spBv1.0/hall/#\ntopic read $sparkplug/#\ntopic read marker/#\n")
     node = cluster.node(flags=["--sparkplug-aware", "--acl-file", str(acl)])
@@ -49,7 +49,7 @@ def test_a_certificate_is_as_readable_as_its_original(cluster, tmp_path):
         assert retained(node, topic_filter) == {PREFIX + NODE: "birth"}
 
 
-def test_without_the_setting_the_topics_are_ordinary(cluster):
+def test_sparkplug_certificate_topics_are_ordinary_topics_without_sparkplug_aware(cluster):
     node = cluster.node()
     put(node, NODE, "birth")
     put(node, PREFIX + "own", "value", retain=True)

@@ -52,7 +52,7 @@ def strict(shared_cluster):
     return shared_cluster.node(ports=FREE, flags=[*STRICT, "--console-anonymous", "loopback"])
 
 
-def test_by_default_they_are_delivered_and_logged_once(cluster):
+def test_topics_with_control_characters_are_delivered_by_default_and_logged_once(cluster):
     node = cluster.node()
     with watch(node) as subscriber, Flow(node, "script", clean=True) as publisher:
         for _ in range(3):
@@ -62,7 +62,7 @@ def test_by_default_they_are_delivered_and_logged_once(cluster):
     expect_warning(node, "script")
 
 
-def test_by_default_a_will_is_accepted_and_logged(cluster):
+def test_a_will_topic_with_a_control_character_is_accepted_by_default_and_logged(cluster):
     node = cluster.node()
     assert connect_with_will(node, 4) == 0
     expect_warning(node, "oven")
@@ -70,7 +70,9 @@ def test_by_default_a_will_is_accepted_and_logged(cluster):
 
 @pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize("topic", [TOPIC, "plant/\x7f", "plant/\u00e9\x85", "plant/\ufdd0", "plant/\U0010ffff"])
-def test_a_message_is_refused_and_its_publisher_stays_connected(strict, version, topic):
+def test_strict_topics_refuses_a_topic_with_a_control_character_without_disconnecting_the_publisher(
+    strict, version, topic
+):
     with watch(strict) as subscriber, wire.Raw(strict.mqtt) as publisher:
         publisher.connect("script", version=version)
         for qos, answer in [(0, None), (1, wire.PUBACK), (2, wire.PUBREC)]:
@@ -84,7 +86,7 @@ def test_a_message_is_refused_and_its_publisher_stays_connected(strict, version,
     assert found(strict, "retained")["items"] == []
 
 
-def test_an_alias_is_refused_until_it_stands_for_another_topic(strict):
+def test_strict_topics_refuses_the_alias_of_an_invalid_topic_until_it_is_reassigned(strict):
     with watch(strict) as subscriber, wire.Raw(strict.mqtt) as publisher:
         publisher.connect("script")
         for topic, is_refused in [(TOPIC, True), ("", True), ("plant/oven", False), ("", False)]:
@@ -94,11 +96,11 @@ def test_an_alias_is_refused_until_it_stands_for_another_topic(strict):
 
 
 @pytest.mark.parametrize(("version", "code"), [(4, MQTT3_NOT_AUTHORIZED), (5, TOPIC_NAME_INVALID)])
-def test_a_will_is_refused(strict, version, code):
+def test_strict_topics_refuses_a_will_topic_with_a_control_character(strict, version, code):
     assert connect_with_will(strict, version) == code
 
 
-def test_the_http_api_and_an_import_refuse_them(strict):
+def test_strict_topics_refuses_control_characters_in_the_http_api_and_in_imports(strict):
     record = json.dumps({"topic": TOPIC, "payload": "180"})
     status, problem = do(strict, "POST", "message", {"Content-Type": "application/json"}, record)
     assert status == 400 and "--strict-topics" in problem["detail"]
@@ -107,7 +109,7 @@ def test_the_http_api_and_an_import_refuse_them(strict):
     assert retained_topics(strict) == []
 
 
-def test_a_bridge_drops_them_and_continues(cluster, tmp_path):
+def test_with_strict_topics_a_bridge_drops_invalid_topics_and_forwards_later_messages(cluster, tmp_path):
     with remote_broker("dunlin", tmp_path) as remote:
         host, port = remote.mqtt
         gateway = start_gateway(
@@ -121,7 +123,7 @@ def test_a_bridge_drops_them_and_continues(cluster, tmp_path):
     expect_warning(gateway, "$bridge/hq")
 
 
-def test_a_retained_one_is_listed_and_its_deletion_reaches_all_nodes_but_no_subscriber(cluster, tmp_path):
+def test_with_strict_topics_an_invalid_retained_topic_can_be_deleted_without_notifying_subscribers(cluster, tmp_path):
     settings = tmp_path / "dunlin.yaml"
     settings.write_text("strict-topics: false\n")
     flags = ["--config", str(settings), "--console-anonymous", "loopback"]
@@ -147,7 +149,7 @@ def test_a_retained_one_is_listed_and_its_deletion_reaches_all_nodes_but_no_subs
             assert receive(subscriber, nodes[0]) == [("plant/line", "")]
 
 
-def test_init_sets_it_for_a_new_site_only(tmp_path):
+def test_init_enables_strict_topics_by_default_only_for_a_new_site(tmp_path):
     def init(*flags):
         succeed_command(BINARY, "init", "--directory", tmp_path, *flags)
         return yaml.safe_load(settings.read_text()).get("strict-topics")

@@ -47,7 +47,7 @@ def fill(is_accepted):
 
 
 @pytest.mark.parametrize(("source", "qos"), [(1, 2), full_only(1, 1), full_only(0, 1), full_only(0, 2)])
-def test_a_full_queue_rejects_its_topics_until_it_is_read(cluster, tmp_path, source, qos):
+def test_publishes_for_a_full_queue_are_rejected_until_the_subscriber_drains_it(cluster, tmp_path, source, qos):
     nodes = cluster_with_copies(cluster, tmp_path, True, [None] * 2, REJECT)
     create_sessions(nodes[0], ["store"], nodes)
     with publisher(nodes[source], qos) as is_accepted:
@@ -75,7 +75,7 @@ def take(consumer, count, pause=0):
     return numbers
 
 
-def test_an_offline_member_blocks_its_group_only_until_another_connects(cluster, tmp_path):
+def test_an_offline_members_full_queue_blocks_its_share_group_only_until_another_member_connects(cluster, tmp_path):
     home, other = cluster_with_copies(cluster, tmp_path, True, [None] * 2, REJECT)
     with Flow(home, "old") as old:
         old.subscribe("$share/g/data/#", 1)

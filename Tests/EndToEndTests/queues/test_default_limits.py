@@ -101,7 +101,7 @@ def test_a_queue_outgrows_its_replica_instead_of_dropping_messages(cluster, tmp_
 
 @pytest.mark.full
 @pytest.mark.parametrize(("fails", "count"), [(True, 900), (False, 900), (True, 1500), (False, 1500)])
-def test_a_deep_queue_moves_to_a_smaller_partner(cluster, tmp_path, small_data, fails, count):
+def test_a_deep_queue_moves_completely_to_a_node_with_a_smaller_disk(cluster, tmp_path, small_data, fails, count):
     large = cluster.node(flags=["--data", str(tmp_path / "data")])
     small = cluster.node(join=[large], flags=small_data)
     leave_session(large, "historian", "data/#")
@@ -129,7 +129,7 @@ def test_lowering_a_limit_does_not_shorten_a_queue(cluster, tmp_path, size):
 @pytest.mark.full
 @pytest.mark.alone
 @pytest.mark.parametrize("source", [0, 1])
-def test_a_queue_in_memory_loses_nothing_through_a_pause(cluster, source):
+def test_an_in_memory_queue_loses_no_messages_when_its_subscriber_pauses(cluster, source):
     nodes = cluster.grow(2)
     numbers = range(2500)
     with Flow(nodes[0], "store", version=5, receive_maximum=20) as store, ThreadPoolExecutor(1) as pool:
@@ -142,7 +142,7 @@ def test_a_queue_in_memory_loses_nothing_through_a_pause(cluster, source):
 
 @pytest.mark.full
 @pytest.mark.alone
-def test_a_service_that_republishes_loses_nothing_through_a_pause(cluster):
+def test_a_republishing_service_loses_no_messages_when_the_final_subscriber_pauses(cluster):
     nodes = cluster.grow(2)
     numbers = range(2500)
     with (
@@ -160,7 +160,7 @@ def test_a_service_that_republishes_loses_nothing_through_a_pause(cluster):
         relayed.result()
 
 
-def test_only_a_persistent_session_causes_rejections(cluster):
+def test_the_reject_policy_refuses_publishes_only_for_the_full_queue_of_a_persistent_session(cluster):
     node = cluster.node(flags=["--queue-full", "reject"])
     with Flow(node, "viewer", version=5, clean=True, expiry=0, receive_maximum=1) as viewer:
         viewer.subscribe("data/#", 1)

@@ -39,7 +39,7 @@ def expire(node):
 
 
 @pytest.mark.parametrize("reason, act", [("clean_start", start_clean), ("deleted", purge), ("session_expired", expire)])
-def test_a_requested_discard_raises_no_alert(cluster, tmp_path, reason, act):
+def test_messages_discarded_on_request_are_counted_without_an_alert(cluster, tmp_path, reason, act):
     node = cluster.node(ports=FREE, flags=["--data", str(tmp_path / "data")])
     leave_session(node, "historian")
     send_numbers(node, "plant/a", range(300), 1, 1000)
@@ -49,7 +49,7 @@ def test_a_requested_discard_raises_no_alert(cluster, tmp_path, reason, act):
 
 
 @pytest.mark.parametrize("has_data", [True, False])
-def test_jobs_end_with_their_last_member(cluster, tmp_path, has_data):
+def test_queued_jobs_are_discarded_and_counted_when_the_last_member_leaves_the_share_group(cluster, tmp_path, has_data):
     node = cluster.node(ports=FREE, flags=["--data", str(tmp_path / "data")] if has_data else [])
     with Client(node, "historian", clean=False, expiry=3600, manual_ack=True) as client:
         client.subscribe("$share/workers/plant/a", 1)
@@ -59,7 +59,7 @@ def test_jobs_end_with_their_last_member(cluster, tmp_path, has_data):
     assert discarded(node, "clean_start") == 0
 
 
-def test_introducing_logins_reports_the_anonymous_queue(cluster, tmp_path):
+def test_an_anonymous_queue_discarded_when_its_client_logs_in_as_a_user_raises_an_alert(cluster, tmp_path):
     node = cluster.node(ports=FREE, flags=["--data", str(tmp_path / "data"), "--console-anonymous", "loopback"])
     leave_session(node, "historian")
     send_numbers(node, "plant/a", range(5), 1)
@@ -73,7 +73,7 @@ def test_introducing_logins_reports_the_anonymous_queue(cluster, tmp_path):
     assert discarded(node, "user_changed") == 5
 
 
-def test_a_stop_logs_and_stores_the_latest_losses(cluster, tmp_path):
+def test_a_stopping_node_logs_and_stores_its_latest_count_of_dropped_messages(cluster, tmp_path):
     node = cluster.node(ports=FREE, flags=["--data", str(tmp_path / "data"), *SHORT_QUEUE])
     leave_session(node, "historian")
     send_numbers(node, "plant/a", range(3), 1)

@@ -159,7 +159,7 @@ CASES += [full_only(name, True) for name in ("write errors", "full queue", "no r
 
 
 @pytest.mark.parametrize(("name", "lasts"), CASES)
-def test_traffic_resumes_when_the_reason_ends(cluster, tmp_path, name, lasts):
+def test_publishers_resume_when_the_node_stops_refusing_or_delaying_messages(cluster, tmp_path, name, lasts):
     reason = REASONS[name]
     with contextlib.ExitStack() as stack:
         site = Site(cluster, tmp_path, stack, reason)

@@ -132,7 +132,7 @@ def expect_drained(worker, node, stream):
 
 
 @pytest.mark.parametrize("identity", ["old client ID", "new client ID"])
-def test_the_only_worker_that_returns_gets_all_jobs(nodes, stream, identity):
+def test_the_only_connected_worker_gets_the_jobs_of_all_offline_workers(nodes, stream, identity):
     members, jobs = queue_for_offline_members(nodes, stream, 100, JOB_BYTES)
     with Worker(nodes[1], stream, members[0] if identity == "old client ID" else None) as worker:
         worker.expect_jobs(jobs)
@@ -142,7 +142,7 @@ def test_the_only_worker_that_returns_gets_all_jobs(nodes, stream, identity):
         late.expect_nothing()
 
 
-def test_jobs_move_without_a_data_directory(cluster, stream):
+def test_jobs_move_from_offline_workers_to_a_connected_worker_without_a_data_directory(cluster, stream):
     nodes = start(cluster, 2)
     _, jobs = queue_for_offline_members(nodes, stream, 50)
     with Worker(nodes[1], stream) as worker:
@@ -150,7 +150,7 @@ def test_jobs_move_without_a_data_directory(cluster, stream):
         expect_drained(worker, nodes[1], stream)
 
 
-def test_the_jobs_of_a_worker_that_dies_silently_move(nodes, stream):
+def test_the_jobs_of_an_unresponsive_worker_move_to_another_worker(nodes, stream):
     with Worker(nodes[1], stream) as survivor, Worker(nodes[0], stream, keep_alive=2, receive_maximum=5):
         wait_for_routes(*nodes)
         # The publisher's node prefers its own member, which never reads or writes again.
@@ -283,7 +283,9 @@ def test_a_worker_that_new_jobs_keep_busy_also_gets_the_older_ones(nodes, stream
         until(work, "the offline member's jobs are done")
 
 
-def test_jobs_that_were_withheld_in_a_crash_loop_are_reported_and_retried_when_another_succeeds(cluster, stream):
+def test_a_job_withheld_in_a_worker_crash_loop_raises_an_alert_and_is_retried_after_another_job_succeeds(
+    cluster, stream
+):
     (node,) = start(cluster, 1)
     worker_id = Worker(node, stream).leave()
     send(node, stream, [0], qos=1)

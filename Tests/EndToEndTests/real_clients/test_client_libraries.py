@@ -50,7 +50,7 @@ def retained(pair):
 
 
 @each_library
-def test_a_burst_of_retained_messages_arrives(pair, retained, library):
+def test_each_client_library_receives_a_burst_of_retained_messages_without_reconnecting(pair, retained, library):
     with pair.start(library, "plant/settings/#") as client:
         client.wait_for("connected")
         client.wait_for_payloads(BURST, BEFORE_A_PING)
@@ -59,7 +59,7 @@ def test_a_burst_of_retained_messages_arrives(pair, retained, library):
 
 
 @each_library
-def test_a_backlog_arrives_in_order(pair, library):
+def test_each_client_library_receives_its_backlog_in_order_without_reconnecting(pair, library):
     topic = f"plant/backlog/{library.name}"
     with contextlib.ExitStack() as stack:
         client = stack.enter_context(pair.start(library, topic, f"backlog-{library.name}"))
@@ -76,7 +76,7 @@ def test_a_backlog_arrives_in_order(pair, library):
 
 
 @pytest.mark.parametrize("link", ["distant", "slow"])
-def test_clients_share_a_satellite_or_mobile_link(pair, link):
+def test_client_libraries_stay_connected_and_get_all_messages_over_a_slow_or_high_latency_link(pair, link):
     payloads = numbered(scaled(20, 200), 300)
     pair.publish(((f"plant/{link}/{number}", payload) for number, payload in enumerate(payloads)), retain=True)
     with contextlib.ExitStack() as stack:
@@ -123,7 +123,7 @@ def expect_pinned_key(pair, pinned, gateway):
         client.wait_for("subscribed")
 
 
-def test_a_pinned_key_is_valid_on_both_gateways(pair, pinned):
+def test_a_pinned_tls_key_is_valid_on_both_gateways(pair, pinned):
     for gateway in pair.gateways:
         expect_pinned_key(pair, pinned, gateway)
 
@@ -207,6 +207,6 @@ def test_a_client_continues_after_a_failover(pair, failover, library):
 
 
 @pytest.mark.usefixtures("failover")
-def test_a_pinned_key_is_valid_on_a_replacement(pair, pinned):
+def test_a_pinned_tls_key_is_valid_on_a_replacement_gateway(pair, pinned):
     (vacant,) = [host for host in pair.network.hosts[:2] if host is not pair.holder().host]
     expect_pinned_key(pair, pinned, pair.join(vacant))

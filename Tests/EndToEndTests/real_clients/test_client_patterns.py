@@ -50,7 +50,7 @@ def parse(body):
 
 @each_transport
 @pytest.mark.parametrize("count", [30, 1000])
-def test_the_last_packet_of_a_burst_has_its_own_record(pair, web_socket_port, count):
+def test_the_last_packet_of_a_burst_has_its_own_tls_record(pair, web_socket_port, count):
     """Otherwise a client that reads one packet per readable event, such as Home Assistant, would not see it."""
     topic = unique("plant/burst")
     pair.publish(((f"{topic}/{number}", payload) for number, payload in enumerate(numbered(count))), retain=True)
@@ -64,7 +64,7 @@ def test_the_last_packet_of_a_burst_has_its_own_record(pair, web_socket_port, co
 
 
 @each_transport
-def test_no_record_exceeds_1024_bytes(pair, web_socket_port):
+def test_no_tls_record_exceeds_1024_bytes(pair, web_socket_port):
     payloads = [*numbered(50), *numbered(2, 1024), *numbered(1, 200_000)]
     client_id, _ = queue_for(pair, payloads)
     with pair.connect(client_id, clean=False, web_socket_port=web_socket_port) as raw:

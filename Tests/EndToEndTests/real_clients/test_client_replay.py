@@ -29,7 +29,7 @@ def pair(tmp_path_factory):
         yield pair
 
 
-def test_a_client_of_a_hosts_own_address_is_reported(pair):
+def test_a_client_that_bypasses_the_virtual_address_is_reported_as_losing_its_connection_in_a_failover(pair):
     holder = pair.holder()
     with pair.connect("virtual"), pair.connect("direct", address=holder.host.address):
         items = json.loads(holder.run("dunlin clients --json"))["items"]

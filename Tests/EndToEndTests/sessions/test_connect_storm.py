@@ -26,7 +26,7 @@ def connect_all(sockets, placements, flags=0):
 
 
 @pytest.mark.parametrize("size", [3, full_only(7)])
-def test_a_storm_resumes_or_discards_exactly_the_existing_sessions(cluster, size):
+def test_a_connect_storm_resumes_or_discards_exactly_the_existing_sessions(cluster, size):
     first, *others = start(cluster, [None] * size)
     names = [f"device-{number}" for number in range(COUNT)]
     spread = {name: others[number % len(others)] for number, name in enumerate(names)}

@@ -77,7 +77,7 @@ def limit_bandwidth(network, rate):
 @pytest.mark.parametrize("sessions", [1, full_only(12)])
 @pytest.mark.parametrize("scenario", ["failover", "migration", "stop"])
 @pytest.mark.matrix(every=2)
-def test_queues_move_completely(scenario, sessions):
+def test_deep_queues_migrate_to_another_node_without_loss(scenario, sessions):
     megabytes = scaled(3, 120)
     results = benchmark(scenario, "--sessions", sessions, "--megabytes", megabytes)
     assert results["messages"] * MESSAGE_BYTES == megabytes * 10**6
@@ -96,7 +96,7 @@ def test_queues_move_completely(scenario, sessions):
     ],
 )
 @pytest.mark.matrix(every=2)
-def test_killing_a_node_midway_loses_nothing(scenario, victim):
+def test_killing_a_node_during_a_deep_queue_migration_loses_no_messages(scenario, victim):
     megabytes = scaled(12, 120)
     results = benchmark(scenario, "--kill", victim, "--megabytes", megabytes)
     assert results["messages"] * MESSAGE_BYTES == megabytes * 10**6
@@ -184,7 +184,9 @@ def test_live_traffic_continues_on_a_slow_link(cluster, network, tmp_path):
 
 @two_hosts
 @pytest.mark.parametrize("alternates", [full_only(False), True])
-def test_a_client_that_gives_up_and_retries_gets_its_queue(cluster, network, tmp_path, alternates):
+def test_a_client_that_times_out_during_a_slow_migration_gets_its_queue_on_a_retry(
+    cluster, network, tmp_path, alternates
+):
     source, destination = Hosts(cluster, network, tmp_path).start(2)
     count = scaled(80, 800)
     fill(source, "deep", count)
@@ -244,7 +246,7 @@ def test_failover_needs_no_space_for_a_second_copy(cluster, tmp_path, sessions):
         disk.unmount()
 
 
-def test_messages_without_a_session_are_deleted_after_a_restart(cluster, tmp_path):
+def test_stored_messages_whose_session_is_missing_are_deleted_after_a_restart(cluster, tmp_path):
     node = cluster.node(flags=["--data", str(tmp_path / "data")])
     fill(node, "kept", 0)
     with Flow(node, "orphan") as flow:

@@ -14,7 +14,7 @@ from support.wire import PUBREL, u16
 
 @pytest.mark.parametrize("place", [0, 1], ids=["goes on where the older one was", "goes on where the newer one is"])
 @pytest.mark.matrix(every=2)
-def test_two_sessions_with_long_queues_are_merged(cluster, tmp_path, place):
+def test_merging_two_sessions_with_long_queues_loses_no_messages(cluster, tmp_path, place):
     nodes = []
     for number in range(2):
         # With a replica, the client would resume its session instead of starting a second one.

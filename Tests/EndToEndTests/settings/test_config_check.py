@@ -37,7 +37,7 @@ def check(*arguments):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_a_check_fails_like_a_start_for_unusable_addresses_and_paths(tmp_path, flags, culprit):
+def test_config_check_gives_the_same_error_as_a_start_for_unusable_addresses_and_paths(tmp_path, flags, culprit):
     (tmp_path / "file").write_text("x")
     started, checked = start_and_check(*(flag.format(file=tmp_path / "file", folder=tmp_path) for flag in flags))
     assert started[0] == checked[0] == 1

@@ -29,7 +29,7 @@ def passwords(tmp_path):
     return ["--password-file", str(file)]
 
 
-def test_a_node_on_one_core_of_many_has_threads_for_one(cluster, passwords):
+def test_a_node_pinned_to_one_core_sizes_its_thread_pools_for_one_core(cluster, passwords):
     cores = sorted(os.sched_getaffinity(0))
     require(len(cores) > 1, "one core only")
     all_cores = cluster.node(flags=passwords, environment=DEFAULT_SHARDS)
@@ -46,7 +46,9 @@ def test_a_node_on_one_core_of_many_has_threads_for_one(cluster, passwords):
     ],
     ids=["second generation", "first generation"],
 )
-def test_a_node_whose_cgroup_has_a_quota_of_one_core_has_threads_for_one(cluster, passwords, tmp_path, group, limits):
+def test_a_node_with_a_cgroup_quota_of_one_core_sizes_its_thread_pools_for_one_core(
+    cluster, passwords, tmp_path, group, limits
+):
     require(namespaces_possible(), "mounts need root")
     (tmp_path / "groups.own").write_text(f"{group}\n")
     for name, text in limits.items():

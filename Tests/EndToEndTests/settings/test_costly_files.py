@@ -43,7 +43,7 @@ CASES = {
 
 @pytest.mark.parametrize("case", CASES)
 @pytest.mark.matrix(every=5)
-def test_a_costly_file_takes_bounded_memory_and_produces_a_short_message(tmp_path, case):
+def test_a_pathological_file_is_parsed_in_bounded_memory_and_produces_a_short_message(tmp_path, case):
     flag, content, expected = CASES[case]
     (tmp_path / "file").write_text(content)
     command = [*CHECK, "--bind", "127.0.0.1", "--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "off"]

@@ -127,7 +127,7 @@ def test_the_manuals_listener_example_is_valid(tmp_path):
     assert "listeners.hall2.mount-point" in succeed(BINARY, "config", "--config", tmp_path / "n.yaml")
 
 
-def test_the_longest_list_fits_into_gossip(cluster, tmp_path):
+def test_a_node_starts_with_the_maximum_number_of_listeners_and_the_longest_names(cluster, tmp_path):
     (tmp_path / "n.yaml").write_text("listeners:\n" + "".join(f"- {{name: {n:x<16}, port: 0}}\n" for n in range(12)))
     flags = ["--config", str(tmp_path / "n.yaml"), "--replicas", "1", "--zone", "z" * 64]
     assert len([name for name in cluster.node(flags=flags).ready if name.endswith("xx")]) == 12

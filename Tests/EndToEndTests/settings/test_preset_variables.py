@@ -13,7 +13,7 @@ IN_FILE = {"DUNLIN_DATA": ("data", "/srv/dunlin"), "DUNLIN_CONSOLE_BIND": ("cons
 
 
 @pytest.mark.parametrize("variable", PRESETS)
-def test_config_warns_only_if_the_value_in_the_file_is_ignored(tmp_path, variable):
+def test_config_warns_only_if_an_environment_variable_overrides_a_different_value_in_the_file(tmp_path, variable):
     key, value = IN_FILE[variable]
     path = tmp_path / "dunlin.yaml"
     path.write_text(f"{key}: {value}\n")
@@ -26,7 +26,7 @@ def test_config_warns_only_if_the_value_in_the_file_is_ignored(tmp_path, variabl
     assert f"{variable}={PRESETS[variable]} overrides {key} in {path} line 1" in done.stderr
 
 
-def test_a_node_warns_and_keeps_its_data_directory(cluster, tmp_path):
+def test_a_node_warns_when_the_environment_overrides_the_data_directory_in_its_settings_file(cluster, tmp_path):
     path = tmp_path / "dunlin.yaml"
     path.write_text(f"data: {tmp_path}/ignored\n")
     node = cluster.node(environment={"DUNLIN_CONFIG": str(path), "DUNLIN_DATA": f"{tmp_path}/used"})

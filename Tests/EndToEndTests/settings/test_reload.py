@@ -44,7 +44,7 @@ def test_queue_limits_and_policies_apply_to_existing_sessions(node, file):
     assert reload(node) == expected | {"applied": []}
 
 
-def test_an_invalid_file_changes_nothing(node, file, tmp_path):
+def test_reloading_an_invalid_settings_file_changes_no_setting(node, file, tmp_path):
     go_offline(node, "historian", "plant/#")
     for mistake, cause in (("queue-ful: reject", "queue-ful"), (f"log-file: {tmp_path}/missing/log", "log file")):
         file.write_text(f"max-queued-messages: 50\nlog-level: debug\n{mistake}\n")

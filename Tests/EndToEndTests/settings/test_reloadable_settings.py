@@ -235,7 +235,7 @@ def refuses_a_second_retained_message(node: Node) -> None:
     assert publish_code(node, "state/b", bytes(3000), retain=True) == 0x97
 
 
-def test_every_reloadable_setting_has_a_check() -> None:
+def test_every_reloadable_setting_has_a_reload_test() -> None:
     assert set(CHANGES) == reloadable_keys()
 
 

@@ -22,7 +22,7 @@ SPELLINGS = [
 
 
 @pytest.mark.parametrize("source", ["flag", "flag=", "file"])
-def test_lists_accept_commas_and_keywords_any_case(tmp_path, source):
+def test_list_settings_accept_commas_and_keyword_settings_ignore_case(tmp_path, source):
     (tmp_path / "n.yaml").write_text("".join(f"{key}: '{value}'\n" for key, value, _ in SPELLINGS))
     arguments = {
         "flag": [word for key, value, _ in SPELLINGS for word in (f"--{key}", value)],

@@ -37,7 +37,7 @@ def retained_state(node):
         return reader.message(*reader.packet()).payload
 
 
-def test_retained_qos_0_messages_share_writes(node, disk):
+def test_retained_qos_0_messages_are_batched_into_few_disk_writes(node, disk):
     with Flow(node, "sensor", clean=True) as sensor:
         before, began = disk.control[CHANGE_LOG_SYNCS], time.monotonic()
         for number in range(200):

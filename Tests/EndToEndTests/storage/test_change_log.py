@@ -42,7 +42,7 @@ def acknowledge(consumer, count):
 
 
 @pytest.mark.parametrize("failure", ["kill", "power"])
-def test_a_start_recovers_the_log_and_a_stop_removes_it(cluster, tmp_path, seed, failure):
+def test_the_change_log_is_recovered_after_a_crash_and_removed_on_a_graceful_stop(cluster, tmp_path, seed, failure):
     disk = Disk(tmp_path / "power")
     data = Path(disk.data)
     node = start(cluster, data, disk.environment)
@@ -57,7 +57,7 @@ def test_a_start_recovers_the_log_and_a_stop_removes_it(cluster, tmp_path, seed,
     expect_queued(node.start_anywhere(), "meter", [node], parts=range(2 * COUNT))
 
 
-def test_a_torn_record_ends_the_replay(cluster, tmp_path):
+def test_change_log_recovery_stops_at_a_torn_record_and_keeps_earlier_messages(cluster, tmp_path):
     node = start(cluster, tmp_path / "data")
     send(node, "torn", range(1), qos=1)
     node.kill()

@@ -149,7 +149,9 @@ def test_a_corrupt_file_causes_no_silent_loss_and_no_corrupt_delivery(crashed, t
 
 
 @pytest.mark.parametrize("place", ["primary", "replica"])
-def test_a_copy_that_has_lost_its_sessions_does_not_replace_the_intact_one(crashed, cluster, tmp_path, place):
+def test_a_database_with_corrupt_sessions_does_not_replace_the_intact_database_on_the_partner(
+    crashed, cluster, tmp_path, place
+):
     source, queues = crashed
     shutil.copytree(source, tmp_path / "nodes")
     victim, pattern = PLACES[place]
@@ -201,7 +203,9 @@ def test_a_large_replica_does_not_replace_its_primary_before_it_is_verified(clus
 
 
 @pytest.mark.parametrize("fault", ["flip", "zero"])
-def test_a_node_starts_if_a_second_database_does_not_fit(cluster, tmp_path, fault):
+def test_a_node_with_a_corrupt_database_starts_even_if_the_disk_has_no_room_for_a_repaired_copy(
+    cluster, tmp_path, fault
+):
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(tmp_path / "disk", "size=8m")
     try:

@@ -45,7 +45,7 @@ def wait_for_adoption(node):
         full_only(FAIL_SYNC, errno.EIO, "error"),
     ],
 )
-def test_a_node_with_a_failing_disk_steps_aside_for_its_partner(cluster, tmp_path, which, value, reason):
+def test_a_node_with_a_failing_disk_exits_and_its_partner_serves_the_queues(cluster, tmp_path, which, value, reason):
     disk = Disk(tmp_path / "power")
     failing, partner = start_pair(cluster, disk.data, tmp_path / "data", environments=(disk.environment, None))
     queues = Queues.create(failing, 3)
@@ -60,7 +60,7 @@ def test_a_node_with_a_failing_disk_steps_aside_for_its_partner(cluster, tmp_pat
 
 
 @pytest.mark.full
-def test_both_nodes_stay_if_both_disks_fail(cluster, tmp_path):
+def test_both_nodes_keep_running_if_both_disks_fail(cluster, tmp_path):
     disks = [Disk(tmp_path / name) for name in "ab"]
     nodes = start_pair(cluster, *(disk.data for disk in disks), environments=[disk.environment for disk in disks])
     queues = Queues.create(nodes[0], 1)
@@ -115,7 +115,7 @@ def test_replication_works_at_half_a_second_per_sync(cluster, tmp_path):
     queues.expect_all(nodes[1])
 
 
-def test_a_volume_that_returns_does_not_replace_the_newer_replica(cluster, tmp_path):
+def test_a_remounted_volume_with_old_data_does_not_replace_the_newer_replica(cluster, tmp_path):
     volume = tmp_path / "first"
     first, second = start_pair(cluster, volume, tmp_path / "second")
     # The volume counts more batches than the process that runs without it.
@@ -143,7 +143,7 @@ def test_a_volume_that_returns_does_not_replace_the_newer_replica(cluster, tmp_p
     earlier.expect_all(second)
 
 
-def test_a_promotion_is_retried(cluster, tmp_path):
+def test_a_promotion_that_fails_for_lack_of_file_descriptors_is_retried(cluster, tmp_path):
     first, second = start_pair(cluster, tmp_path / "first", tmp_path / "second")
     queues = Queues.create(first, 2)
     queues.fill(first, 20)

@@ -44,7 +44,7 @@ class Card:
 
 
 @pytest.mark.parametrize(("place", "count"), [("replica", 3000), full_only("database", 3000), full_only("log", 200)])
-def test_decay_is_found_and_healed_while_both_copies_exist(cluster, tmp_path, place, count):
+def test_the_scrub_finds_silent_disk_corruption_and_repairs_it_from_the_other_node(cluster, tmp_path, place, count):
     require(os.geteuid() == 0, "mounts need root")
     card = Card(tmp_path)
     if not card.mount():

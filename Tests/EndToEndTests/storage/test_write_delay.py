@@ -82,7 +82,7 @@ def test_a_stop_writes_the_delayed_messages(node):
 
 
 @pytest.mark.matrix(every=2)
-def test_a_publisher_that_waits_for_each_acknowledgement_is_not_held_to_the_delay(node):
+def test_a_publisher_that_waits_for_each_acknowledgement_is_acknowledged_before_the_write_delay_ends(node):
     keep_session(node)
     numbers = itertools.count(1)
     with RawSession(node, "publisher") as publisher:

@@ -20,7 +20,7 @@ def compare(*arguments):
 
 
 @pytest.mark.alone
-def test_a_peer_build_alternates_with_ours_and_an_identical_build_passes(mqload_binary):
+def test_compare_alternates_between_two_builds_and_passes_if_they_are_identical(mqload_binary):
     done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "900")
     assert done.returncode == 0, done.stderr
     runs = [line.rsplit(" ", 1)[1] for line in done.stderr.splitlines() if line.startswith("pair ")]
@@ -31,7 +31,7 @@ def test_a_peer_build_alternates_with_ours_and_an_identical_build_passes(mqload_
 
 
 @pytest.mark.alone
-def test_a_slower_scenario_sets_the_exit_status(mqload_binary):
+def test_compare_exits_with_3_if_a_scenario_is_slower_than_the_bound(mqload_binary):
     # The bound is so low that any broker is above it.
     done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "-95")
     assert done.returncode == 3, done.stderr
@@ -39,7 +39,7 @@ def test_a_slower_scenario_sets_the_exit_status(mqload_binary):
 
 
 @pytest.mark.alone
-def test_other_brokers_are_detected_or_given_by_their_command(mqload_binary):
+def test_compare_runs_another_broker_given_its_executable_or_its_command_line(mqload_binary):
     peers = [f"--peer=mosquitto={MOSQUITTO}", f"--peer=plain={shlex.quote(MOSQUITTO)} -p {{port}}"]
     done = compare("--cells", "fanin-q0-64", *peers, "--pairs", "6", "--bound", "900")
     assert done.returncode == 0, done.stderr
@@ -57,7 +57,7 @@ def test_other_brokers_are_detected_or_given_by_their_command(mqload_binary):
         (["--peer", f"released={BINARY}", "--cells", "fan-in"], "no cell matches 'fan-in'"),
     ],
 )
-def test_wrong_arguments_are_explained(arguments, words):
+def test_compare_explains_invalid_arguments(arguments, words):
     done = compare(*arguments)
     assert done.returncode in (1, 2)
     assert words in done.stderr
@@ -68,7 +68,7 @@ def table(done):
     return [[field.strip() for field in line.split("|")[1:-1]] for line in done.stdout.splitlines()[2:]]
 
 
-def test_a_summary_leaves_a_peer_out_where_it_has_no_listener():
+def test_the_compare_summary_omits_a_broker_from_scenarios_whose_listener_it_lacks():
     peers = [f"--peer=mosquitto={MOSQUITTO}", f"--peer=plain={shlex.quote(MOSQUITTO)} -p {{port}}"]
     rows = table(compare("--cells", "fanin-q0-64|ws-q1|tls-q1", *peers, "--summary", "--rounds", "1"))
     assert [bool(plain) for _, _, _, plain, _ in rows] == [True, False, False]
@@ -80,7 +80,7 @@ def gateway(*arguments):
     return subprocess.run(command, capture_output=True, text=True, env=ENVIRONMENT)
 
 
-def test_wear_counts_what_a_node_writes_when_it_stops():
+def test_the_wear_benchmark_counts_the_writes_of_a_stopping_node():
     delivered, *delayed, waiting = table(gateway("wear", "--seconds", "0.5", "--delays", "default"))
     assert [row[1] for row in delayed] == ["10 acknowledged after 5 ms", "10 acknowledged after 50 ms"]
     assert (delivered[1], waiting[1]) == ("10 delivered at once", "10 waiting")
@@ -88,7 +88,7 @@ def test_wear_counts_what_a_node_writes_when_it_stops():
     assert in_all > before_the_stop
 
 
-def test_kept_data_is_used_again_only_for_the_same_messages(tmp_path):
+def test_the_start_benchmark_reuses_saved_data_only_for_the_same_message_count(tmp_path):
     start = ["start", "--rounds", "1", "--keep", tmp_path, "--messages"]
     assert table(gateway(*start, "100"))[0][0] == "100 for 1"
     filled = (tmp_path / "filled").stat().st_mtime_ns
@@ -97,7 +97,7 @@ def test_kept_data_is_used_again_only_for_the_same_messages(tmp_path):
     assert "has other data than 200 for 1" in gateway(*start, "200").stderr
 
 
-def test_the_footprint_reports_binary_size_and_memory():
+def test_the_footprint_benchmark_reports_binary_size_and_memory():
     figures = {title: float(value) for title, value in table(gateway("footprint"))}
     assert figures["stripped program"] > 0
     assert figures["empty node, resident"] > figures["empty node, of that not from files"] > 0

@@ -15,7 +15,7 @@ def compare(*arguments):
 
 @pytest.mark.full
 @pytest.mark.parametrize("bound, status", [("100", 0), ("-90", 3)])
-def test_the_exit_status_says_whether_the_bound_is_exceeded(bound, status, tmp_path):
+def test_the_instruction_benchmark_fails_only_if_its_bound_is_exceeded(bound, status, tmp_path):
     done = compare(BINARY, "--scenarios", "local-q0", "--bound", bound, "--profiles", tmp_path)
     assert done.returncode == status, done.stderr
     name, old, new, _ = done.stdout.splitlines()[2].strip("| ").replace(",", "").split(" | ")
@@ -26,6 +26,6 @@ def test_the_exit_status_says_whether_the_bound_is_exceeded(bound, status, tmp_p
 @pytest.mark.parametrize(
     "arguments, error", [(["missing"], "not an executable"), ([BINARY, "--scenarios", "none"], "choose from local-q0")]
 )
-def test_wrong_arguments_are_explained(arguments, error):
+def test_the_instruction_benchmark_explains_invalid_arguments(arguments, error):
     done = compare(*arguments)
     assert done.returncode == 2 and error in done.stderr

@@ -35,7 +35,7 @@ def test_requested_exits(cluster):
 """
 
 
-def test_only_requested_exits_pass(tmp_path):
+def test_a_test_fails_if_a_node_exits_without_being_asked_to(tmp_path):
     (tmp_path / "test_exits.py").write_text(TESTS)
     command = [sys.executable, "-m", "pytest", "-p", "conftest", "-rA", "--basetemp", tmp_path.parent / "exits"]
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[1])}

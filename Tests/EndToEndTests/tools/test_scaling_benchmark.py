@@ -19,7 +19,7 @@ def first_table(done):
 
 @pytest.mark.full
 @pytest.mark.parametrize("bound, status", [(100, 0), (1, 3)])
-def test_threads_compares_the_busiest_thread_with_the_bound(bound, status):
+def test_the_threads_benchmark_fails_only_if_the_busiest_thread_exceeds_the_bound(bound, status):
     done = scaling(f"threads --scenarios q1-moderate-key --pairs 4 --rate 200 --seconds 0.5 --bound {bound}")
     assert done.returncode == status, done.stderr
     [(name, _, _, link_bytes, _, sender, _, receiver)] = first_table(done)
@@ -28,7 +28,7 @@ def test_threads_compares_the_busiest_thread_with_the_bound(bound, status):
 
 
 @pytest.mark.full
-def test_storm_has_a_row_for_each_size_and_scenario():
+def test_the_storm_benchmark_prints_a_row_for_each_cluster_size_and_scenario():
     clients = "--connects 50 --persistent --will --subscribe"
     done = scaling(f"storm --nodes 3,2 --scenarios sequential,spread {clients} --seconds 0.2 --bound inf")
     assert done.returncode == 0, done.stderr
@@ -36,7 +36,7 @@ def test_storm_has_a_row_for_each_size_and_scenario():
 
 
 @pytest.mark.full
-def test_frozen_names_the_scenarios_above_the_bound():
+def test_the_frozen_node_benchmark_names_the_scenarios_above_the_bound():
     done = scaling("frozen --scenarios persistent-returning,subscribe --seconds 0.2 --bound 0")
     assert done.returncode == 3, done.stderr
     assert done.stdout.endswith("Above the bound of 0: connect-persistent-returning, subscribe\n")
@@ -46,6 +46,6 @@ def test_frozen_names_the_scenarios_above_the_bound():
     "arguments, error",
     [("threads --scenarios none", "choose from q0-saturated-plain"), ("storm --nodes 3,0", "not a positive integer")],
 )
-def test_wrong_arguments_are_explained(arguments, error):
+def test_the_scaling_benchmark_explains_invalid_arguments(arguments, error):
     done = scaling(arguments)
     assert done.returncode == 2 and error in done.stderr

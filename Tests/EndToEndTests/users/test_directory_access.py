@@ -33,7 +33,7 @@ def wait_until_session_ends(node):
     until(lambda: login_code(node, "bob", client_id="lamp") == ACCEPTED, "the deleted user's session has ended")
 
 
-def test_changes_at_one_node_apply_to_clients_of_another(cluster, tmp_path):
+def test_user_and_role_changes_on_one_node_apply_to_clients_of_another_node(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     add_users(first)
     leave_session(second)
@@ -50,7 +50,7 @@ def test_changes_at_one_node_apply_to_clients_of_another(cluster, tmp_path):
     wait_until_session_ends(second)
 
 
-def test_a_token_gets_the_roles_of_its_user_until_that_is_disabled(cluster, tmp_path):
+def test_a_jwt_login_gets_the_roles_of_its_user_until_the_user_is_disabled(cluster, tmp_path):
     secret = tmp_path / "jwt"
     secret.write_text(SECRET)
     node = secured_node(cluster, tmp_path, flags=["--jwt-secret-file", str(secret)])

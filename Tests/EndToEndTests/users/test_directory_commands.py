@@ -78,7 +78,7 @@ def test_roles_are_set_granted_revoked_and_deleted(node):
     assert listed(node, "role") == []
 
 
-def test_bans_work_without_users(cluster, tmp_path):
+def test_bans_work_on_a_node_without_the_users_setting(cluster, tmp_path):
     node = secured_node(cluster, tmp_path, users=False)
     assert "--users" in refusal(node, "user", "add", "ann", "--no-password")
     change(node, "ban", "add", "client", "noisy", "--for", "3600", "--reason", "too loud")
@@ -90,7 +90,7 @@ def test_bans_work_without_users(cluster, tmp_path):
     assert login_code(node, client_id="noisy") == ACCEPTED
 
 
-def test_names_cannot_control_the_terminal(node):
+def test_the_ban_command_escapes_control_characters_in_names(node):
     name = "-a\n\x1b[2J'<b>#"
     shown = r"-a\u{a}\u{1b}[2J'<b>#"
     done = command("ban", "add", "--", "client", name, folder=node.control)
@@ -99,7 +99,7 @@ def test_names_cannot_control_the_terminal(node):
     assert [ban["value"] for ban in listed(node, "ban")] == [name]
 
 
-def test_a_change_names_the_members_that_lack_it(cluster, tmp_path):
+def test_a_user_change_reports_the_members_that_have_not_received_it(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     second.kill()
     done = admin(first, "user", "add", "ann", *CHEAP, text=PASSWORD)
@@ -110,7 +110,7 @@ def test_a_change_names_the_members_that_lack_it(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_a_list_includes_every_page(node, tmp_path):
+def test_user_list_prints_all_users_when_they_span_several_pages(node, tmp_path):
     path = tmp_path / "passwords"
     assert command("passwd", str(path), "seed", *CHEAP, text=PASSWORD).returncode == 0
     hashed = path.read_text().strip().partition(":")[2]

@@ -3,7 +3,7 @@
 from support.directory_support import ACCEPTED, BAD_CREDENTIALS, add_user, change, listed, login_code, secured_cluster
 
 
-def test_names_compare_by_bytes_and_addresses_by_value(cluster, tmp_path):
+def test_user_names_are_compared_by_bytes_and_banned_addresses_by_value(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     composed, decomposed = "\u00e9", "e\u0301"
     add_user(first, composed)

@@ -68,7 +68,7 @@ def start_after_exchange(node):
 
 
 @pytest.mark.parametrize("network", [2, full_only(3)], indirect=True)
-def test_a_revocation_during_a_partition_wins_when_it_heals(network, hosts):
+def test_a_user_deleted_during_a_partition_is_revoked_on_all_nodes_after_it_heals(network, hosts):
     *others, isolated = hosts
     add_user(others[0], "alice")
     with log_in(others[-1], "alice") as near, log_in(isolated, "alice") as far:
@@ -87,7 +87,7 @@ def test_a_revocation_during_a_partition_wins_when_it_heals(network, hosts):
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [2], indirect=True)
-def test_concurrent_changes_never_widen_access(network, hosts):
+def test_conflicting_user_changes_during_a_partition_never_widen_access(network, hosts):
     first, second = hosts
     add_user(first, "alice")
     add_user(first, "bob")
@@ -109,7 +109,7 @@ def test_concurrent_changes_never_widen_access(network, hosts):
         assert login_code(node, "bob", "agreed") == ACCEPTED
 
 
-def test_a_restored_backup_undoes_nothing(cluster, tmp_path):
+def test_restoring_a_backup_does_not_undo_later_user_changes_and_bans(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     add_user(second, "alice")
     add_user(second, "bob")
@@ -136,7 +136,7 @@ def test_a_restored_backup_undoes_nothing(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("ahead", [365 * DAY, full_only(-365 * DAY)])
-def test_a_wrong_clock_does_not_reorder_changes(cluster, tmp_path, ahead):
+def test_a_wrong_clock_does_not_prevent_a_later_user_deletion_from_taking_effect(cluster, tmp_path, ahead):
     right = secured_node(cluster, tmp_path)
     wrong = secured_node(cluster, tmp_path, join=[right], environment=WallClock(tmp_path, "n2", ahead).environment)
     wait_for_links(right, wrong)
@@ -149,7 +149,7 @@ def test_a_wrong_clock_does_not_reorder_changes(cluster, tmp_path, ahead):
 
 
 @pytest.mark.full
-def test_changes_pass_between_the_last_release_and_this_one(cluster, tmp_path, monkeypatch):
+def test_user_changes_and_bans_replicate_between_the_last_release_and_the_current_build(cluster, tmp_path, monkeypatch):
     new = secured_node(cluster, tmp_path)
     with monkeypatch.context() as patch:
         patch.setattr(dunlin, "BINARY", dunlin.OLD_BINARY)
@@ -166,7 +166,7 @@ def test_changes_pass_between_the_last_release_and_this_one(cluster, tmp_path, m
 
 
 @pytest.mark.full
-def test_a_dead_member_is_pending_until_it_is_forgotten(cluster, tmp_path):
+def test_user_changes_stay_pending_on_a_dead_member_until_it_is_forgotten(cluster, tmp_path):
     first, second = secured_cluster(cluster, tmp_path, 2)
     second.kill()
     wait_for_state(first, second.name, "dead")
@@ -182,7 +182,7 @@ def test_a_dead_member_is_pending_until_it_is_forgotten(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_a_frozen_member_is_pending_and_catches_up(cluster, tmp_path):
+def test_a_user_change_is_pending_on_a_frozen_member_and_applies_when_it_resumes(cluster, tmp_path):
     first, frozen, third = secured_cluster(cluster, tmp_path, 3)
     add_user(first, "alice")
     with log_in(frozen, "alice") as late, log_in(third, "alice") as prompt:
@@ -194,7 +194,7 @@ def test_a_frozen_member_is_pending_and_catches_up(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_members_without_users_or_storage_are_reported(cluster, tmp_path):
+def test_check_reports_members_that_run_without_users_or_a_data_directory(cluster, tmp_path):
     first = secured_node(cluster, tmp_path)
     second = secured_node(cluster, tmp_path, join=[first], users=False)
     third = cluster.node(join=[first], flags=["--cluster-key-file", str(tmp_path / "n1.key")])
@@ -209,7 +209,7 @@ def test_members_without_users_or_storage_are_reported(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_simultaneous_changes_at_all_nodes_are_confirmed(cluster, tmp_path):
+def test_simultaneous_user_changes_on_all_nodes_reach_every_node(cluster, tmp_path):
     nodes = secured_cluster(cluster, tmp_path, 3)
     with ThreadPoolExecutor(9) as pool:
         list(pool.map(lambda number: add_user(nodes[number % 3], f"user{number}", None), range(45)))
@@ -227,7 +227,7 @@ def test_a_change_survives_a_power_loss_regardless_of_the_sync_setting(cluster, 
 
 
 @pytest.mark.full
-def test_a_revocation_is_enforced_from_memory_and_stored_later(small_disk, cluster):  # noqa: F811
+def test_a_user_deletion_on_a_read_only_disk_is_enforced_at_once_and_stored_later(small_disk, cluster):  # noqa: F811
     node = cluster.node(ports=ALONE, flags=["--data", small_disk.data, "--users"])
     add_user(node, "alice")
     assert node.terminate() == 0

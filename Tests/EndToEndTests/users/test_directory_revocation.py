@@ -27,7 +27,7 @@ from support.node_status import status
 from support.pki import CA, PKI, dial
 
 
-def test_a_certificate_gets_the_roles_of_its_user_until_that_is_revoked(cluster, tmp_path):
+def test_a_certificate_login_gets_the_roles_of_its_user_until_the_user_is_revoked(cluster, tmp_path):
     pki = PKI(tmp_path)
     pki.issue("root", None, CA)
     for name in ("server", "alice"):

@@ -39,7 +39,7 @@ def test_a_generated_password_lets_its_user_log_in(node):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_list_leaves_existing_users_alone(node, tmp_path, encoding):
+def test_adding_users_from_a_list_skips_existing_users(node, tmp_path, encoding):
     kept = user(node, "add", "old", "--generate").stdout.strip()
     (tmp_path / "names").write_bytes("a\r\n\r\n# Hall 2\r\n tür \r\nold\r\na".encode(encoding))
     done = user(node, "add", "--generate", "--names", tmp_path / "names")
@@ -48,7 +48,7 @@ def test_a_list_leaves_existing_users_alone(node, tmp_path, encoding):
     assert all(logs_in(node, *login) for login in [*logins, ("old", kept)])
 
 
-def test_a_wrong_list_adds_nobody(node, tmp_path):
+def test_adding_users_from_an_invalid_list_adds_nobody(node, tmp_path):
     for text, flags, error in [
         ("a\nb,c\n", ["--generate"], "names:2"),
         ("\n", ["--generate"], "no names"),
@@ -62,7 +62,7 @@ def test_a_wrong_list_adds_nobody(node, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["ann", "new"])
-def test_a_refused_password_works_once_it_is_set(cluster, tmp_path, name):
+def test_a_previously_refused_password_is_accepted_once_it_is_added_to_the_password_file(cluster, tmp_path, name):
     passwd(tmp_path / "passwords", "ann", "--iterations", "4096", typed="other\n")
     node = cluster.node(flags=["--password-file", str(tmp_path / "passwords")])
     assert not any(logs_in(node, name, "secret") for _ in range(2))

@@ -8,7 +8,7 @@ from support.dunlin import until
 from support.node_status import wait_for_links
 
 
-def test_a_member_without_users_or_data_admits_nobody(cluster, tmp_path):
+def test_a_node_without_the_users_setting_admits_nobody_in_a_cluster_that_has_users(cluster, tmp_path):
     first = secured_node(cluster, tmp_path, ports=FREE)
     add_user(first, "ann")
     second = cluster.node(join=[first], ports=FREE, flags=["--cluster-key-file", str(tmp_path / "n1.key")])
@@ -22,7 +22,9 @@ def test_a_member_without_users_or_data_admits_nobody(cluster, tmp_path):
     )
 
 
-def test_data_with_users_stays_closed_unless_anonymous_is_set(cluster, tmp_path):
+def test_a_node_without_the_users_setting_refuses_clients_if_its_data_has_users_unless_anonymous_is_set(
+    cluster, tmp_path
+):
     node = secured_node(cluster, tmp_path)
     add_user(node, "ann")
     for flags, code in [(["--allow-public"], NOT_AUTHORIZED), (["--anonymous", "private"], ACCEPTED)]:

@@ -145,7 +145,7 @@ def mosquitto_rights(path):
 
 
 @pytest.mark.parametrize("seed", [n if n in (0, 10) else pytest.param(n, marks=pytest.mark.full) for n in range(16)])
-def test_whatever_dunlin_allows_mosquitto_allows(cluster, tmp_path, seed):
+def test_imported_users_get_no_permission_that_mosquitto_would_deny(cluster, tmp_path, seed):
     path = write(tmp_path, **random_security(seed))
     expected = mosquitto_rights(path)
     node = secured_node(cluster, tmp_path, flags=["--anonymous", "everyone"])
@@ -156,7 +156,7 @@ def test_whatever_dunlin_allows_mosquitto_allows(cluster, tmp_path, seed):
 
 
 @pytest.mark.parametrize("defaults", [n if n in (2, 7) else full_only(n) for n in range(8)])
-def test_denials_keep_their_direction_and_priority(cluster, tmp_path, defaults):
+def test_imported_deny_rules_keep_their_direction_and_priority(cluster, tmp_path, defaults):
     security = random_security(defaults)
     rest = [rule(kind, "#", False, -1) for kind in (SEND, RECEIVE, PATTERN)]
     security["roles"] += [

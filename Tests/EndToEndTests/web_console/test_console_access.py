@@ -80,7 +80,7 @@ def test_a_client_is_banned_and_unbanned(node, page):
 
 @WIDE
 @pytest.mark.full
-def test_pending_members_are_named(node, page):
+def test_the_access_view_names_the_members_on_which_a_ban_is_pending(node, page):
     page.route("**/api/v1/ban?kind=*", lambda route: route.fulfill(status=202, json={"pending": ["n7"]}))
     enter(page, node, "access")
     button(page, "Add ban").click()
@@ -102,7 +102,7 @@ def test_a_viewer_is_offered_no_changes(node, page):
 
 @WIDE
 @pytest.mark.full
-def test_a_search_reads_beyond_the_first_page(node, page):
+def test_a_user_search_finds_users_beyond_the_first_page(node, page):
     def respond(route):
         is_last = "after=" in route.request.url
         user = {"name": "Zoe" if is_last else "adam", "roles": [], "disabled": False}

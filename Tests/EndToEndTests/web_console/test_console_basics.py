@@ -107,7 +107,7 @@ def test_the_node_view_says_whether_a_node_can_be_restarted(pair, page):
         expect(page.get_by_role("cell", name="command line").first).to_be_visible()
 
 
-def test_a_link_logs_in_once(cluster, page):
+def test_a_console_link_logs_in_and_its_key_is_removed_from_the_url(cluster, page):
     node = cluster.node(ports=FREE, flags=["--console-anonymous", "nobody"])
     command = [BINARY, "console", "--node", node.name]
     link = subprocess.run(command, check=True, capture_output=True, text=True, env=around(node)).stdout.strip()
@@ -124,7 +124,7 @@ def test_a_link_logs_in_once(cluster, page):
 
 @NARROW
 @pytest.mark.full
-def test_a_phone_shows_the_whole_menu(pair, page):
+def test_the_whole_menu_is_visible_on_a_phone_screen(pair, page):
     page.goto(address(pair[0]))
     for name in ["Overview", "Subscriptions", "Retained", "Topics", "Bridges", "Access", "Log"]:
         expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)
@@ -166,7 +166,7 @@ def test_retained_messages_say_when_they_expire(pair, page):
     indirect=["page"],
 )
 @pytest.mark.full
-def test_a_client_is_sent_a_message(pair, page, subscription, level):
+def test_a_message_sent_from_the_client_view_reaches_that_client(pair, page, subscription, level):
     with Client(pair[1]) as client:
         client.subscribe(subscription, qos=1)
         page.goto(address(pair[0], f"client?id={client.client_id}"))

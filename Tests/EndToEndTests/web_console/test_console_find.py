@@ -45,7 +45,7 @@ def expect_reason(page, node, topic, subscriber, reason):
     expect(page.locator("img")).to_have_count(0)
 
 
-def test_missing_permissions_are_named(node, page):
+def test_the_find_view_reports_a_subscribers_missing_permissions(node, page):
     with log_in(node, client_id=unique(MARKUP)) as client:
         name = client.client_id
         assert client.subscribe("secret/a") == NOT_AUTHORIZED
@@ -106,7 +106,9 @@ def test_a_stuck_subscriber_is_named_with_its_queue(node, page, topic):
 @pytest.mark.parametrize(
     ("qos", "reason"), [(0, " and subscribed with QoS 0"), (1, ". QoS 1 and 2 messages are queued until it reconnects")]
 )
-def test_an_offline_subscriber_queues_or_loses_messages(node, page, topic, qos, reason):
+def test_the_find_view_says_whether_messages_for_an_offline_subscriber_are_queued_or_lost(
+    node, page, topic, qos, reason
+):
     with Client(node, unique(MARKUP), expiry=600) as client:
         client.subscribe(topic, qos)
     name = client.client_id
@@ -116,7 +118,7 @@ def test_an_offline_subscriber_queues_or_loses_messages(node, page, topic, qos, 
 
 @pytest.mark.full
 @WIDE
-def test_a_subscriber_is_unknown_then_mismatched_then_served(node, page, topic):
+def test_the_find_view_distinguishes_unknown_mismatched_and_matching_subscribers(node, page, topic):
     name = unique(MARKUP)
     expect_reason(page, node, topic, name, f"Client {name} was not found on any node.")
     with Client(node, name) as client, Client(node) as other:
@@ -135,7 +137,7 @@ def test_a_subscriber_is_unknown_then_mismatched_then_served(node, page, topic):
 
 @pytest.mark.full
 @WIDE
-def test_dropped_messages_are_named(cluster, page, topic, tmp_path):
+def test_the_find_view_explains_why_a_subscribers_messages_were_dropped(cluster, page, topic, tmp_path):
     node = start(cluster, tmp_path)
     with Peer(Endpoint(node), "small", MaximumPacketSize=200) as client:
         client.subscribe(topic, 1)
@@ -163,7 +165,7 @@ def test_the_entered_client_is_named_among_many_stuck_subscribers(node, page):
 
 @pytest.mark.full
 @WIDE
-def test_fields_that_an_older_node_omits_prove_no_problem(node, page):
+def test_the_find_view_reports_no_problem_for_fields_that_an_older_node_omits(node, page):
     mock_subscribers(page, items=[subscriber("a", "connected"), subscriber("b", "disconnected")])
     visit(page, node, "find", topic="plant/a")
     summary = "2 clients would receive the message, of which 1 is offline."

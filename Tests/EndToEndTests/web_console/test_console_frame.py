@@ -63,7 +63,7 @@ def expect_current(page):
     "view", ["overview", *(pytest.param(view, marks=pytest.mark.full) for view in ["clients", "topics", "log"])]
 )
 @pytest.mark.full
-def test_hung_node_is_marked_within_ten_seconds_and_recovers(node, page, view):
+def test_the_console_marks_its_data_stale_within_ten_seconds_of_a_node_hang_and_recovers(node, page, view):
     page.clock.install()
     page.add_init_script(RECORD_RESPONSES)
     page.goto(address(node, view))
@@ -105,7 +105,7 @@ def test_view_opened_while_the_node_is_down_loads_after_a_restart(cluster, toler
 
 @WIDE
 @pytest.mark.full
-def test_hidden_tab_is_stale_until_it_has_refreshed(node, page):
+def test_a_hidden_tab_shows_unknown_health_until_it_has_refreshed(node, page):
     page.clock.install()
     page.goto(address(node, "find"))
     expect_current(page)
@@ -122,7 +122,7 @@ def test_hidden_tab_is_stale_until_it_has_refreshed(node, page):
 
 @pytest.mark.full
 @WIDE
-def test_failing_refresh_marks_only_its_own_view(node, page):
+def test_a_failed_refresh_marks_only_the_affected_view_as_stale(node, page):
     failure = {"headers": {"Dunlin-Status": "500"}, "json": {"detail": MARKUP}}
     page.route("**/api/v1/nodes", lambda route: route.fulfill(**failure))
     page.goto(address(node))
@@ -132,7 +132,7 @@ def test_failing_refresh_marks_only_its_own_view(node, page):
 
 
 @pytest.mark.full
-def test_indicator_shows_the_most_severe_alert(node, page):
+def test_the_health_indicator_shows_the_most_severe_alert(node, page):
     alert = {"kind": "disk_pressure", "node": node.name, "subject": "", "message": "Full.", "advice": "Free space."}
     answer = {"items": [], "nodes": []}
     page.route("**/api/v1/alerts", lambda route: route.fulfill(json=answer))
@@ -164,7 +164,7 @@ def test_table_keeps_order_and_focus_when_refreshed(node, page):
     expect(page.get_by_role("button", name="Delete")).not_to_be_focused()
 
 
-def test_log_streams_without_async_iteration_and_shows_markup_as_text(node, page):
+def test_the_log_view_streams_without_async_iteration_and_shows_markup_as_text(node, page):
     # Safari lacks these.
     page.add_init_script("for (const key of [Symbol.asyncIterator, 'values']) delete ReadableStream.prototype[key]")
     page.goto(address(node, "log"))

@@ -129,7 +129,7 @@ def test_subscriptions_are_paged(pair, page):
 @pytest.mark.full
 @WIDE
 @pytest.mark.parametrize("view", ["clients?node=nowhere", "subscriptions?topic=a/%23", "find?topic=a/%23"])
-def test_an_invalid_search_keeps_its_form(pair, page, view):
+def test_an_invalid_search_shows_an_error_and_keeps_the_form_visible(pair, page, view):
     page.goto(address(pair[0], view))
     expect(page.locator("#view .note.bad")).to_be_visible()
     expect(page.locator("#view form")).to_be_visible()

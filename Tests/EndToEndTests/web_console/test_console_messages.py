@@ -37,7 +37,7 @@ def test_a_message_is_sent_with_properties(pair, page):
 
 @pytest.mark.full
 @WIDE
-def test_an_invalid_message_is_explained(pair, page):
+def test_the_publish_view_explains_why_a_message_is_invalid(pair, page):
     page.goto(address(pair[0], "publish"))
     page.get_by_text("Properties", exact=True).click()
     page.locator("[name=format]").select_option("JSON")

@@ -29,7 +29,7 @@ def administrator(node, page):
 
 
 @WIDE
-def test_topics_needs_no_second_login(node, administrator):
+def test_the_topics_view_needs_no_mqtt_login_from_a_logged_in_administrator(node, administrator):
     start = node.log_length()
     listen(administrator, node, "plant/#")
     assert "refused" not in node.log(start)
@@ -37,7 +37,7 @@ def test_topics_needs_no_second_login(node, administrator):
 
 
 @WIDE
-def test_find_names_a_wrong_password_and_a_refused_filter(node, administrator):
+def test_the_find_view_reports_a_wrong_password_and_a_refused_subscription(node, administrator):
     assert login_code(node, "ann", "wrong", client_id="scale") == 0x86
     with log_in(node, "ann", client_id="panel") as client:
         assert client.subscribe("plnat/#") == NOT_AUTHORIZED

@@ -92,7 +92,7 @@ def test_wildcard_listeners_are_shown_with_the_virtual_address_and_each_nodes_ho
 
 
 @pytest.mark.full
-def test_an_unfinished_stale_old_or_empty_failover_is_not_called_a_success(node, page):
+def test_the_overview_qualifies_unfinished_or_stale_failovers_and_hides_old_or_empty_failovers(node, page):
     def failover(owner, **changes):
         return {"owner": owner, "sessions": 2, "may_be_stale": False, "age_seconds": 120} | changes
 
@@ -196,7 +196,7 @@ def test_a_node_without_history_can_be_drained(node, page):
 
 
 @pytest.mark.full
-def test_charts_have_axes_gaps_a_cursor_and_two_ranges(node, page):
+def test_charts_show_values_for_the_selected_time_range_and_cursor_position(node, page):
     real = found(node, "history")
     for name, interval, values in [("hour", 10, [7] * 200 + [None] * 60 + [38] * 100), ("day", 300, [900] * 288)]:
         changes = {"series": dict.fromkeys(SERIES, values), "interval_seconds": interval, "partial": [3]}
@@ -292,7 +292,7 @@ def test_bridges_show_their_state_and_backlog(cluster, page):
 
 @pytest.mark.full
 @pytest.mark.parametrize("kind", ["link_behind", "link_congested"])
-def test_a_link_alert_leads_to_its_node(node, page, kind):
+def test_a_cluster_link_alert_opens_the_view_of_its_node(node, page, kind):
     mock(page, "alerts", items=[alert(kind, node.name, "n2")])
     page.goto(address(node))
     expect(column(page, "Nodes", "State")).to_have_text(["1 alert"])

@@ -81,7 +81,7 @@ def test_a_queue_is_paged_and_purged_only_after_confirmation(pair, page):
 @pytest.mark.full
 @WIDE
 @pytest.mark.parametrize("fails", [False, True])
-def test_requests_are_repeated_until_there_is_no_cursor(pair, page, fails):
+def test_the_queue_view_follows_the_pagination_cursor_when_it_lists_and_purges(pair, page, fails):
     empty = {"queue": "x", "items": [], "deleted": 0, "kept": 0, "nodes": []}
     item = {"node": "n1", "client": "x", "state": "in_flight", "qos": 1, "retain": False}
 
@@ -105,7 +105,7 @@ def test_requests_are_repeated_until_there_is_no_cursor(pair, page, fails):
 
 @pytest.mark.full
 @WIDE
-def test_messages_in_flight_to_a_connected_client_are_kept(pair, page):
+def test_a_purge_keeps_messages_in_flight_to_a_connected_client(pair, page):
     topic = unique("stuck")
     with log_in(pair[0], persistent=True) as client:
         client.subscribe(topic, 1)
@@ -148,7 +148,7 @@ def test_a_bridge_links_to_its_backlog(cluster, page, tmp_path):
     ("parameters", "text"),
     [({"id": MARKUP}, "no session for"), ({"id": "x", "topic": "a/#/b"}, "'topic'"), ({}, "'id'")],
 )
-def test_an_invalid_request_keeps_its_form(pair, page, parameters, text):
+def test_an_invalid_queue_request_shows_an_error_and_keeps_the_form_visible(pair, page, parameters, text):
     visit(page, pair[0], "queue", **parameters)
     expect(page.locator("#view .note.bad")).to_contain_text(text)
     expect(page.locator("#view form")).to_be_visible()

@@ -50,7 +50,7 @@ def frames_for(count, device, page):
     return frames
 
 
-def test_messages_come_in_order_and_in_few_frames(ends):
+def test_the_console_websocket_batches_messages_into_few_frames_in_order(ends):
     # Nothing is batched right after a request, here SUBSCRIBE.
     calm = time.monotonic() + 2 * PACE
     while time.monotonic() < calm:
@@ -61,7 +61,7 @@ def test_messages_come_in_order_and_in_few_frames(ends):
     assert frames <= (time.monotonic() - began) / PACE + 3
 
 
-def test_responses_are_not_batched(ends):
+def test_the_console_websocket_answers_pings_without_a_batching_delay(ends):
     _, page = ends
     times = []
     for _ in range(40):

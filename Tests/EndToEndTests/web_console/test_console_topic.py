@@ -39,7 +39,7 @@ def expect_rows(page, *rows):
 
 
 @NARROW
-def test_json_is_formatted_compared_and_plotted(pair, page, publish):
+def test_the_topic_panel_formats_compares_and_plots_json_payloads(pair, page, publish):
     topic = f"{unique('oven')}/{MARKUP}"
     listen(page, pair[0], topic)
     last = {"id": 2**64 + 1, MARKUP: 0.3, "__proto__": [{}, MARKUP], "1": None}
@@ -67,7 +67,7 @@ def test_json_is_formatted_compared_and_plotted(pair, page, publish):
 
 
 @WIDE
-def test_binary_is_dumped_and_never_plotted(pair, page, publish):
+def test_a_binary_payload_is_shown_as_a_hex_dump_and_never_plotted(pair, page, publish):
     topic = unique("raw")
     listen(page, pair[0], topic)
     publish(topic, b"\xff\x01", b"12", b"\x00A", b"\x01A")
@@ -164,7 +164,7 @@ def test_sparkplug_aliases_are_resolved_by_the_preceding_birth(pair, page, publi
 
 @pytest.mark.full
 @WIDE
-def test_a_held_message_stays_and_the_history_is_bounded(pair, page, publish):
+def test_the_topic_panel_keeps_showing_a_held_message_and_limits_its_history(pair, page, publish):
     topic = unique("counter")
     listen(page, pair[0], topic)
     publish(topic, "0")
@@ -182,7 +182,7 @@ def test_a_held_message_stays_and_the_history_is_bounded(pair, page, publish):
 
 @pytest.mark.full
 @NARROW
-def test_extreme_payloads_are_shown(pair, page, publish):
+def test_the_topic_panel_shows_empty_huge_and_deeply_nested_payloads(pair, page, publish):
     topic = unique("extreme")
     listen(page, pair[0], topic)
     for payload, text in [

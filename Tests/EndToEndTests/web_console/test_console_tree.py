@@ -49,7 +49,7 @@ def wait_for_subscriptions(node, topic, count):
     until(lambda: len(found(node, "subscriptions", topic=topic)["items"]) == count, f"{count} subscriptions")
 
 
-def test_live_and_retained_topics_are_counted_filtered_and_selected(node, page):
+def test_the_topic_tree_counts_and_filters_live_and_retained_topics(node, page):
     publish(node, ["plant/line10"], "idle", retain=True)
     open_tree(page, node)
     publish(node, ["plant/line2/oven"] * 3, "21.5")
@@ -71,7 +71,7 @@ def test_live_and_retained_topics_are_counted_filtered_and_selected(node, page):
 
 
 @WIDE
-def test_the_model_is_bounded_and_estimates_rates(node, page):
+def test_the_topic_tree_limits_its_memory_and_estimates_message_rates(node, page):
     page.goto(address(node, "publish"))
     result = page.evaluate("""async () => {
         const { TopicTree } = await import("./tree.js");
@@ -92,7 +92,7 @@ def test_the_model_is_bounded_and_estimates_rates(node, page):
 
 
 @pytest.mark.full
-def test_a_large_tree_has_few_elements_and_works_by_keyboard(node, page):
+def test_a_large_topic_tree_renders_few_rows_and_can_be_navigated_by_keyboard(node, page):
     publish(node, [f"a/b/{number}" for number in range(11_000)], retain=True)
     page.add_init_script(MANUAL_CLOCK)
     open_tree(page, node)
@@ -110,7 +110,7 @@ def test_a_large_tree_has_few_elements_and_works_by_keyboard(node, page):
 
 @pytest.mark.full
 @WIDE
-def test_a_flood_is_sampled_except_for_the_selected_topic(node, page):
+def test_the_topic_tree_samples_heavy_traffic_except_on_the_selected_topic(node, page):
     page.add_init_script(MANUAL_CLOCK)
     publish(node, ["kept"], retain=True)
     open_tree(page, node, topic="chosen")
@@ -136,7 +136,7 @@ def test_a_flood_is_sampled_except_for_the_selected_topic(node, page):
 
 @pytest.mark.full
 @WIDE
-def test_pausing_and_leaving_unsubscribe_and_resuming_updates_retained_values(node, page):
+def test_the_topic_tree_unsubscribes_while_paused_and_updates_retained_values_on_resume(node, page):
     publish(node, ["changed", "same"], retain=True)
     open_tree(page, node)
     expect_names(page, "changed", "same")
@@ -155,7 +155,7 @@ def test_pausing_and_leaving_unsubscribe_and_resuming_updates_retained_values(no
 
 @pytest.mark.full
 @WIDE
-def test_the_tree_is_stale_until_it_has_reconnected(node, page):
+def test_the_topic_tree_reports_stopped_updates_until_it_has_reconnected(node, page):
     page.add_init_script("""window.WebSocket = class extends WebSocket {
         send(bytes) { window.socket = this; window.isCut ? this.close() : super.send(bytes); }
     }""")
@@ -172,7 +172,7 @@ def test_the_tree_is_stale_until_it_has_reconnected(node, page):
 
 
 @pytest.mark.full
-def test_the_acl_applies_and_the_password_is_asked_once_and_not_stored(cluster, page, tmp_path):
+def test_the_topic_tree_obeys_the_acl_and_asks_once_for_a_password_that_it_never_stores(cluster, page, tmp_path):
     passwd(tmp_path / "passwords", "anna", typed="sesame\n")
     rules = ["topic write #", "topic read all/is/processed", "user anna", "topic read open", "topic write b"]
     (tmp_path / "acl").write_text("\n".join(rules))
