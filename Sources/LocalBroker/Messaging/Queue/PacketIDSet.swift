@@ -34,7 +34,19 @@ struct PacketIDSet: Sendable {
     /// All identifiers in the set, in rising order.
     var all: [UInt16] {
         guard self.count > 0 else { return [] }
-        return (1...UInt16.max).filter { self.contains($0) }
+        var all: [UInt16] = []
+        all.reserveCapacity(self.count)
+        for (page, words) in self.pages.enumerated() {
+            for (word, var bits) in words.enumerated() {
+                while bits != 0 {
+                    all.append(UInt16(page << 12 | word << 6 | bits.trailingZeroBitCount))
+                    bits &= bits - 1
+                }
+            }
+        }
+        // 0 is not a packet identifier, but stands for a message without one.
+        if all.first == 0 { all.removeFirst() }
+        return all
     }
 
     func contains(_ packetID: UInt16) -> Bool {

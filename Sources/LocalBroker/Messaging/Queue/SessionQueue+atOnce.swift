@@ -54,6 +54,7 @@ extension SessionQueue {
         self.entries.removeFirst()
         self.heldBytes -= Int(first.length)
         self.inFlight -= 1
+        self.firstPosition &+= 1
         self.unfinishedInFlight -= 1
         self.resendIndex -= 1
         self.releaseHead()

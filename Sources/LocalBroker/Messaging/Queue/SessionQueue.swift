@@ -84,6 +84,8 @@ struct SessionQueue: Sendable {
     var unfinishedInFlight = 0
     /// The next entry in flight that must be sent again after a reconnect; equals `inFlight` if there is none.
     var resendIndex = 0
+    /// How many entries have left the queue after they were sent.
+    var firstPosition: Int = 0
     /// The number of unfinished entries from `resendIndex` on, which have not been sent on this connection yet.
     private(set) var unsentRetransmissions = 0
     /// The number of dropped entries. They lie between the entries in flight and the waiting entries.
@@ -92,6 +94,13 @@ struct SessionQueue: Sendable {
     var atMostOnce = 0
     /// The messages that are only in storage. They are newer than all entries.
     var tail = Tail()
+    /// Some dropped messages had packet identifiers, so the identifiers in the queue are not consecutive.
+    var hasGaps = false
+    /// New packet identifiers stay within the `IdentifierRange` of the last one.
+    var staysInRange: Bool = false
+    /// Some waiting messages have not been examined for `earliestExpiry`.
+    var hasUnknownExpiry: Bool = false
+    var lastPacketID: UInt16 = 0
     /// Changes still to be stored. Messages that are not stored have none.
     private(set) var changes: [Change] = []
     var bytes = ByteBuffer()
@@ -99,20 +108,14 @@ struct SessionQueue: Sendable {
     var heldBytes = 0
     /// The offset of the first readable byte of `bytes`, on the same scale as `Entry.offset`.
     var base: UInt64 = 0
-    var lastPacketID: UInt16 = 0
     /// The highest number of a stored message. Numbers increase along the queue.
     var lastMessage: UInt64 = 0
     /// QoS 2 messages up to this number are stored, and so may be sent. If the broker sent one and forgot it in a
     /// crash, the client would get it twice. [MQTT-4.3.3-10]
     var storedThrough: UInt64 = 0
-    /// Some dropped messages had packet identifiers, so the identifiers in the queue are not consecutive.
-    var hasGaps = false
-    /// New packet identifiers stay within the `IdentifierRange` of the last one.
-    var staysInRange: Bool = false
-    /// Some waiting messages have not been examined for `earliestExpiry`.
-    var hasUnknownExpiry: Bool = false
     /// No waiting message expires before this time of the broker's clock. It is not raised when messages leave.
     var earliestExpiry: UInt64 = .max
+    @OnDemand var packetIDIndex: PacketIDIndex?
 
     init() {
         self.entries = Self.noEntries
@@ -195,7 +198,7 @@ struct SessionQueue: Sendable {
     }
 
     @inline(__always)
-    private mutating func packetID(after last: UInt16) -> UInt16 {
+    mutating func packetID(after last: UInt16) -> UInt16 {
         let size: UInt16 = self.staysInRange ? IdentifierRange.size : .max
         return last & size == size ? last - size + 1 : last + 1
     }
@@ -227,21 +230,6 @@ struct SessionQueue: Sendable {
         guard next.packetID != 0, self.inFlight > 0 else { return true }
         if next.packetID != self.packetID(after: self.entry(self.inFlight - 1).packetID) { self.hasGaps = true }
         return !self.hasGaps || self.isFree(next.packetID)
-    }
-
-    /// Searches the messages in flight for the next message's packet identifier, and clears `hasGaps` if the last gap
-    /// has left them. A client with a backlog would otherwise pay for this search with every message.
-    @inline(never)
-    private mutating func isFree(_ packetID: UInt16) -> Bool {
-        var (expected, isConsecutive) = (self.entry(0).packetID, true)
-        for entry in self.entries.prefix(self.inFlight) {
-            if entry.packetID == packetID, entry.state != .done { return false }
-            isConsecutive = isConsecutive && entry.packetID == expected
-            expected = self.packetID(after: entry.packetID)
-        }
-        // Only a stored queue checks each waiting message for a further gap.
-        if isConsecutive, expected == packetID, self.lastMessage != 0 { self.hasGaps = false }
-        return true
     }
 
     /// Sends the next waiting message: gives it a packet identifier and hands it to `body`.
@@ -437,6 +425,7 @@ struct SessionQueue: Sendable {
 
     /// Frees unused memory: that of dropped messages, and the spare capacity of a queue that was once longer.
     mutating func compact() {
+        guard !self.entries.isEmpty else { return self.releaseEmptyBuffers() }
         var kept = CircularBuffer<Entry>(initialCapacity: self.entries.count - self.dropped + 1)
         var bytes = ByteBufferAllocator().buffer(capacity: self.heldBytes)
         for (place, entry) in self.entries.enumerated() where !(self.inFlight..<self.inFlight + self.dropped ~= place) {
@@ -449,6 +438,13 @@ struct SessionQueue: Sendable {
         self.entries = kept
         self.bytes = bytes
         self.dropped = 0
+    }
+
+    mutating func releaseEmptyBuffers() {
+        if self.changes.isEmpty { self.changes = [] }
+        guard self.entries.isEmpty else { return }
+        self.entries = Self.noEntries
+        self.bytes = ByteBuffer()
     }
 
     // MARK: Storing
@@ -501,16 +497,20 @@ struct SessionQueue: Sendable {
             if self.inFlight > 0 {
                 self.heldBytes -= Int(first.length)
                 self.inFlight -= 1
+                self.firstPosition &+= 1
                 self.resendIndex = max(0, self.resendIndex - 1)
             } else {
                 self.dropped -= 1
             }
         }
-        if self.inFlight == 0 { self.hasGaps = false }
+        if self.inFlight == 0 {
+            self.hasGaps = false
+            if self._packetIDIndex.isAllocated { self.packetIDIndex = nil }
+        }
         guard let first = self.entries.first else {
             self.base += UInt64(self.bytes.readableBytes)
             // An idle session must not keep the memory of a burst.
-            if self.entries.capacity > 1024 { self.entries = CircularBuffer(initialCapacity: 1) }
+            if self.entries.capacity > 1024 { self.entries = Self.noEntries }
             if self.bytes.storageCapacity > 16 * 1024 {
                 self.bytes = ByteBuffer()
             } else if self.bytes.writerIndex > 0 {
@@ -525,38 +525,5 @@ struct SessionQueue: Sendable {
         if self.bytes.readerIndex > 4096, self.bytes.readerIndex > self.bytes.readableBytes {
             self.bytes.discardReadBytes()
         }
-    }
-
-    /// Finds an entry in flight by its packet identifier. Identifiers are consecutive, so the distance from the first
-    /// one nearly always gives its index.
-    func find(_ packetID: UInt16) -> CircularBuffer<Entry>.Index? {
-        guard self.inFlight > 0, let first = self.entries.first else { return nil }
-        let hasWrapped: Bool = self.staysInRange && packetID < first.packetID
-        let guess = Int(packetID &- first.packetID &+ (hasWrapped ? IdentifierRange.size : 0))
-        if guess < self.inFlight {
-            let index = self.entries.index(self.entries.startIndex, offsetBy: guess)
-            if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }
-        }
-        return self.search(packetID, first: first.packetID)
-    }
-
-    /// Finds an entry in flight if the identifiers have gaps. They then usually still increase from the `first` one.
-    @inline(never)
-    private func search(_ packetID: UInt16, first: UInt16) -> CircularBuffer<Entry>.Index? {
-        var range = 0..<self.inFlight
-        while !range.isEmpty {
-            let middle = range.lowerBound + range.count / 2
-            let index = self.entries.index(self.entries.startIndex, offsetBy: middle)
-            let entry = self.entries[index]
-            if entry.packetID == packetID, entry.state != .done { return index }
-            let isBefore = entry.packetID &- first <= packetID &- first
-            range = isBefore ? middle + 1..<range.upperBound : range.lowerBound..<middle
-        }
-        // Search by offset: an index into a slice of the buffer is not valid in the whole.
-        for offset in 0..<self.inFlight {
-            let index = self.entries.index(self.entries.startIndex, offsetBy: offset)
-            if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }
-        }
-        return nil
     }
 }

@@ -372,7 +372,9 @@ extension Connection {
         case .pubComp:
             // The ledger omits a bridge's packet identifiers, because the copies of its session on other nodes use the
             // same ones.
-            if !session.isBridge { _ = session.state.ledger?.completed.insert(ack.packetID) }
+            if session.state.ledger != nil, !session.isBridge {
+                _ = session.state.ledger?.completed.insert(ack.packetID)
+            }
             if session.state.queue.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)
             } else if self.releasedUnknown.remove(ack.packetID) {

@@ -14,6 +14,13 @@ struct SessionState: Sendable {
     /// Retained messages still to be sent for new subscriptions.
     var retained: RetainedDeliveries = RetainedDeliveries()
     var retainedCredit: RetainedCredit = RetainedCredit()
+    /// The session does not need retransmissions of QoS 2 messages that an earlier process of this broker accepted.
+    /// Either that process had the session, or the session is new and does not replace a lost one.
+    var needsNoRepeated = false
+    /// The session's routes for shared subscriptions are marked offline.
+    var isOfflineInGroups = false
+    /// Storage records that the peers have the messages of all `received` identifiers.
+    var isConfirmationStored = false
     /// The user that the session belongs to. No other user can resume it.
     var userName: UserName?
     /// Keyed by filter, including the `$share/` prefix of a shared subscription.
@@ -21,29 +28,20 @@ struct SessionState: Sendable {
     /// The size of all filters.
     var filterBytes = 0
     var shares = ShareNumbers()
-    /// The session does not need retransmissions of QoS 2 messages that an earlier process of this broker accepted.
-    /// Either that process had the session, or the session is new and does not replace a lost one.
-    var needsNoRepeated = false
-    /// The session's routes for shared subscriptions are marked offline.
-    var isOfflineInGroups = false
-    /// Shared subscriptions without a route, because the client may not read their topics at present.
-    var suspendedShares: Set<FilterKey> = []
+    /// The session was provisional until the current connection resumed it, so its epoch is stored
+    /// (`LoadedEpoch.setting`).
+    var hasResumeMark: Bool = false
+    /// How many seconds the session outlives its connection; `UInt32.max` if it never expires. [MQTT-3.1.2-23]
+    var expirySeconds: UInt32 = 0
     /// The packet identifiers of the client's QoS 2 messages that await PUBREL.
     var received = PacketIDSet()
     /// The identifiers in `received` whose messages the peers may lack, such as those that an earlier process received.
     var unconfirmed = PacketIDSet()
-    /// Packet identifiers that a merged copy of the session had in use. Until the client gets PUBREL for one, it would
-    /// drop a new message with that identifier as a duplicate.
-    var owedReleases = PacketIDSet()
     /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent
     /// them. Any that remain when the queue is empty become `owedReleases`.
     var carriedIdentifiers = PacketIDSet()
     /// The peers' confirmations that were outstanding when the client disconnected; nil if there were none.
     var openReceipts: OpenReceipts?
-    /// Storage records that the peers have the messages of all `received` identifiers.
-    var isConfirmationStored = false
-    /// How many seconds the session outlives its connection; `UInt32.max` if it never expires. [MQTT-3.1.2-23]
-    var expirySeconds: UInt32 = 0
     /// The number under which the session is stored; 0 if it is not stored.
     var storedNumber: UInt64 = 0
     /// The number of the session's last message whose storing was deferred.
@@ -54,27 +52,21 @@ struct SessionState: Sendable {
     var subscriptionStarts = SubscriptionStarts()
     /// Orders the client's connections across all nodes: each later one has a higher epoch.
     var epoch: UInt64 = 0
-    /// The expiry and will deadlines. Set only while an offline session is being transferred.
-    var offlineDeadlines: OfflineDeadlines?
     /// Nil unless another node may have a second copy of the session.
-    var ledger: SessionLedger?
+    @OnDemand var ledger: SessionLedger?
     /// The deliveries that the client has acknowledged. The history can outlast the ledger, and is then used only for
     /// merging.
-    var history: DeliveryHistory?
+    @OnDemand var history: DeliveryHistory?
     var provisional: ProvisionalSession?
-    /// The session was provisional until the current connection resumed it, so its epoch is stored
-    /// (`LoadedEpoch.setting`).
-    var hasResumeMark: Bool = false
-    /// See `ImportMark`; 0 for none.
-    var importMark: UInt64 = 0
-    /// The epoch at which the client may last have received messages ahead of the queue, from a merged copy or past the
-    /// `WillGate`; 0 if never. Queued wills that were superseded by then are not sent.
-    var mergeEpoch: UInt64 = 0
     /// Identifies the messages of `received`. Nil until the client publishes at QoS 2.
     var fingerprints: ReceiptFingerprints?
+    @OnDemand var occasional: Occasional
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.
+///
+/// Its size determines how many offline sessions a node can hold. Here and in `SessionState`, flags therefore fill the
+/// padding after other fields, and large fields that are usually empty are `OnDemand`.
 final class Session {
     enum Phase {
         /// The session's state is in transit from another shard or node. Messages are queued, and the connection waits
@@ -114,12 +106,17 @@ final class Session {
     @exclusivity(unchecked) var lastAcknowledgement: UInt64 = 0
     /// Needs no exclusivity check, because its methods touch nothing else.
     @exclusivity(unchecked) var roundTrip: RoundTripEstimate = RoundTripEstimate()
+    /// Nothing is sent until `JobDispatcher` has moved the jobs that the client may no longer read.
+    @exclusivity(unchecked) var pausesForJobs: Bool = false
+    /// Routes have referred to the session's slot, so a delivery may still be in transit after they are removed.
+    @exclusivity(unchecked) var wasSubscribed = false
+    var isReadingTail = false
+    let slot: UInt32
     @exclusivity(unchecked) var state = SessionState()
 
     // All other fields.
 
     let clientID: ClientID
-    let slot: UInt32
     let location: SessionShardMap.Location
     /// The session is a subscription of the application, and its messages go here.
     var feed: FeedOutlet?
@@ -128,82 +125,66 @@ final class Session {
     /// The listener of the last connection; nil if the session was restored or has migrated since.
     var listener: ListenerContext?
     /// The last connection's will, during its Will Delay Interval. [MQTT-3.1.3-9]
-    var delayedWill: StoredWill?
+    @OnDemand var delayedWill: StoredWill?
     /// When the delayed will would be due if it were not postponed because its client's node may still be alive. If the
     /// client connects here after that time, the will is published at once.
     var heldWillDue = NIODeadline.distantFuture
     var storedWill = WillStore.Record()
+    /// The client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
+    var mayLackWill: Bool = false
+    /// The session came from another node and is not stored here yet.
+    var isUnstored = false
+    /// The session has just received its stored number, so none of its messages are stored yet.
+    var isNumberedOnArrival: Bool = false
+    /// Another copy of the session is being claimed from another node, to be merged into this one.
+    var isMerging = false
+    var origin: SessionOrigin = .created
+    /// A copy from another node was merged into the session, which shows that the copy had not ended.
+    var hasMergedCopy: Bool = false
+    /// Whether the last search had evidence of expiring messages in the queue. It is false for a search that is only a
+    /// precaution, as after a restart.
+    var expectsExpired: Bool = false
     /// Counts lost connections, so that a timer set for an earlier loss can be ignored.
     var disconnects: UInt64 = 0
     /// When the delayed will is due, and when the session expires if its client stays offline.
     var willDue = NIODeadline.distantFuture
     var endDue = NIODeadline.distantFuture
-    var timerReach = TimerReach()
-    /// Routes have referred to the session's slot, so a delivery may still be in transit after they are removed.
-    @exclusivity(unchecked) var wasSubscribed = false
     /// The hash of the client ID, by which other nodes identify the client as a publisher.
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
-    /// Decides which messages the session accepts while it migrates between nodes.
-    var cutover: MigrationCutover?
-    /// Receives another node's queue in pages while the session's claim is open.
-    var sink: PageSink?
-    /// Called once if a client of this node asks for the session while it is migrating to another node.
-    var onWanted: (() -> Void)?
-    /// The session came from another node and is not stored here yet.
-    var isUnstored = false
-    /// The session has just received its stored number, so none of its messages are stored yet.
-    var isNumberedOnArrival: Bool = false
-    /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
-    var replicaAwaitedUntil = NIODeadline.distantPast
-    /// Until this time, the node that the session has migrated from may still have it on disk.
-    var sourceSyncedAt: NIODeadline = .distantPast
-    /// Another copy of the session is being claimed from another node, to be merged into this one.
-    var isMerging = false
-    /// Set from the arrival of another copy of the session until the two copies are merged.
-    var heldRedirections: HeldRedirections?
-    var origin: SessionOrigin = .created
-    /// A copy from another node was merged into the session, which shows that the copy had not ended.
-    var hasMergedCopy: Bool = false
     /// `isWatchedMember` is set while `BusyMemberWatch` polls this member. `hasUnofferedJobs` is set until the watch
     /// has told `JobDispatcher` of the member's latest job.
     var isWatchedMember: Bool = false
     var hasUnofferedJobs: Bool = false
-    /// The number and size of the oldest messages that `QueueFullPolicy.dropOldest` has yet to drop.
-    var displacement: (count: Int, bytes: Int) = (0, 0)
-    /// When `ExpiredMessages` may search the queue again; `distantFuture` during a search.
-    var nextExpirySearch: NIODeadline = .distantPast
-    /// Whether the last search had evidence of expiring messages in the queue. It is false for a search that is only a
-    /// precaution, as after a restart.
-    var expectsExpired: Bool = false
     /// The session only represents the application as a publisher, and has no slot.
     var isApplication = false
     /// The session's slot may be given to another session.
     var isSlotFree = false
-    /// Requests for the session that wait because it is busy, for example arriving or merging.
-    var heldShardTransfers: [ShardTransferRequest] = []
+    /// The changes to the session's history are to be stored with the shard's next submission.
+    var isHistoryDirty: Bool = false
+    /// The session is in `ShardJournal.dirtyFingerprints`.
+    var hasUnstoredFingerprints: Bool = false
+    /// Decides which messages the session accepts while it migrates between nodes.
+    var cutover: MigrationCutover?
+    /// Receives another node's queue in pages while the session's claim is open.
+    var sink: PageSink?
+    /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
+    var replicaAwaitedUntil = NIODeadline.distantPast
+    /// Until this time, the node that the session has migrated from may still have it on disk.
+    var sourceSyncedAt: NIODeadline = .distantPast
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
     var deliveriesInFlight: Set<MessageID> = []
     /// The identities of recently queued messages, maintained by `QueuedIdentities`.
     var queuedIDs = NumberRuns()
     /// How much of the shard's budget for histories the session uses.
     var historyWeight: Int = 0
-    /// The changes to the session's history are to be stored with the shard's next submission.
-    var isHistoryDirty: Bool = false
-    /// The session is in `ShardJournal.dirtyFingerprints`.
-    var hasUnstoredFingerprints: Bool = false
-    /// Nothing is sent until `JobDispatcher` has moved the jobs that the client may no longer read.
-    @exclusivity(unchecked) var pausesForJobs: Bool = false
     /// The calls to make when other members have the jobs that are being transferred; nil if there is no transfer.
     var jobsInTransit: [() -> Void]?
-    var isReadingTail = false
-    /// The dropped messages that have yet to be reported.
-    var drops: RecentDrops?
     /// When the client connected or disconnected, in milliseconds since the Unix epoch.
     var since: UInt64 = 0
     /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
     var replaySerial: UInt64 = 0
-    /// The client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
-    var mayLackWill: Bool = false
+    @OnDemand var occasional: Occasional
+    var timerReach = TimerReach()
 
     init(clientID: ClientID, slot: UInt32, location: SessionShardMap.Location, phase: Phase) {
         self.clientID = clientID
@@ -246,5 +227,12 @@ struct ShardTransferRequest: Sendable {
 }
 
 extension SessionState {
+    /// Frees the buffers that a connected client reuses from one message to the next, if they are empty.
+    mutating func releaseEmptyBuffers() {
+        self.queue.releaseEmptyBuffers()
+        if self.received.count == 0 { self.received = PacketIDSet() }
+        if self.unconfirmed.count == 0 { self.unconfirmed = PacketIDSet() }
+    }
+
     var subscribesExactlyOnce: Bool { self.subscriptions.values.contains { $0.options.qos == 2 } }
 }

@@ -427,6 +427,7 @@ extension Shard {
         self.storeSession(session, disconnectedAt: self.nowMilliseconds)
         self.storeConfirmation(of: session)
         self.shrinkQueue(of: session)
+        session.state.releaseEmptyBuffers()
         self.setOfflineInGroups(session, true)
         if expiry != .max { session.endDue = self.due(afterSeconds: expiry) }
         self.scheduleTimer(of: session)

@@ -20,4 +20,13 @@ struct PacketIDSetTests {
         #expect(set.contains(4095))
         #expect(set.count == 5)
     }
+
+    @Test("PacketIDSet lists its identifiers in rising order, across words and pages")
+    func listing() {
+        var set = PacketIDSet()
+        #expect(set.all.isEmpty)
+        for id in [65_535, 4096, 0, 64, 1, 30_000, 4095, 63] as [UInt16] { _ = set.insert(id) }
+        _ = set.remove(30_000)
+        #expect(set.all == [1, 63, 64, 4095, 4096, 65_535])
+    }
 }

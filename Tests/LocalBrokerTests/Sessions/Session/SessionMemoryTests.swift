@@ -1,0 +1,102 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+@Suite("The memory of an idle session")
+struct SessionMemoryTests {
+    private func makeSession() -> Session {
+        let location = SessionShardMap.Location(shard: 0, token: 1)
+        return Session(clientID: ClientID(text: "idle"), slot: 0, location: location, phase: .present)
+    }
+
+    /// The labels of the `OnDemand` fields that have an allocation, in the session and in its state.
+    private func allocatedFields(of session: Session) -> Set<String> {
+        let fields = Array(Mirror(reflecting: session).children) + Mirror(reflecting: session.state).children
+        return Set(fields.filter { ($0.value as? any Allocating)?.isAllocated == true }.compactMap(\.label))
+    }
+
+    @Test("a session object takes at most 808 bytes")
+    func instanceSize() {
+        func end<Field>(of _: Field.Type, after offset: Int) -> Int {
+            let alignment = MemoryLayout<Field>.alignment
+            return (offset + alignment - 1) / alignment * alignment + MemoryLayout<Field>.size
+        }
+        // The fields follow an object header of 16 bytes.
+        var size = 16
+        for field in Mirror(reflecting: self.makeSession()).children {
+            let fieldType: any Any.Type = type(of: field.value)
+            size = end(of: fieldType, after: size)
+        }
+        #expect(size > MemoryLayout<SessionState>.size)
+        #expect(size <= 808)
+    }
+
+    @Test("a session allocates its occasional fields when one is set, and frees them when the last one is reset")
+    func occasionalFields() {
+        let changes: [(set: (Session) -> Void, reset: (Session) -> Void)] = [
+            ({ $0.onWanted = {} }, { _ = $0.onWanted.take() }),
+            ({ $0.displacement.count += 1 }, { $0.displacement = (0, 0) }),
+            ({ $0.nextExpirySearch = .distantFuture }, { $0.nextExpirySearch = .distantPast }),
+            ({ $0.drops = RecentDrops() }, { $0.drops = nil }),
+            ({ $0.state.suspendedShares.insert(FilterKey([97])) }, { $0.state.suspendedShares.removeAll() }),
+            ({ _ = $0.state.owedReleases.insert(7) }, { _ = $0.state.owedReleases.remove(7) }),
+            ({ $0.state.importMark = 1 }, { $0.state.importMark = 0 }),
+            ({ $0.state.mergeEpoch = 1 }, { $0.state.mergeEpoch = 0 }),
+            ({ $0.state.ledger = SessionLedger() }, { $0.state.ledger = nil }),
+            ({ $0.state.history = DeliveryHistory() }, { $0.state.history = nil }),
+        ]
+        let session = self.makeSession()
+        for change in changes {
+            change.set(session)
+            #expect(self.allocatedFields(of: session).count == 1)
+            change.reset(session)
+            #expect(self.allocatedFields(of: session).isEmpty)
+        }
+        for change in changes { change.set(session) }
+        for change in changes {
+            #expect(!self.allocatedFields(of: session).isEmpty)
+            change.reset(session)
+        }
+        #expect(self.allocatedFields(of: session).isEmpty)
+    }
+
+    @Test("changing a copy of a session's state leaves the original's occasional fields unchanged")
+    func copies() {
+        var original = SessionState()
+        original.ledger = SessionLedger()
+        _ = original.owedReleases.insert(1)
+        var copy = original
+        copy.ledger?.releasesFirst = true
+        _ = copy.owedReleases.insert(2)
+        #expect(original.ledger?.releasesFirst == false && copy.ledger?.releasesFirst == true)
+        #expect(original.owedReleases.all == [1] && copy.owedReleases.all == [1, 2])
+    }
+
+    @Test("an offline session frees its queue's buffers only if they are empty, and continues its packet identifiers")
+    func emptyBuffers() {
+        var state = SessionState()
+        for packetID in [1, 2] as [UInt16] {
+            withMessage(payload: "kept") {
+                state.queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            }
+            _ = state.received.insert(packetID)
+            state.releaseEmptyBuffers()
+            state.queue.sendNext { _, record in MessageRecord.read(record)?.payloadText == "kept" }
+            #expect(state.queue.onAck(packetID) == true)
+            #expect(state.received.remove(packetID) == true)
+            #expect(state.queue.reservedBytes > 0)
+            state.releaseEmptyBuffers()
+            #expect(state.queue.reservedBytes == 0)
+            #expect(state.queue.entries.capacity == SessionQueue().entries.capacity)
+        }
+    }
+}
+
+private protocol Allocating {
+    var isAllocated: Bool { get }
+}
+
+extension OnDemand: Allocating {}
