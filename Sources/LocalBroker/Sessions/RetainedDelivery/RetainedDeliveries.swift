@@ -102,3 +102,8 @@ extension RetainedDeliveries: Sequence, ExpressibleByArrayLiteral {
         self.slots[self.head...].lazy.compactMap { $0?.delivery }.makeIterator()
     }
 }
+
+extension RetainedDeliveries: MostlyIdle {
+    static var idle: RetainedDeliveries { RetainedDeliveries() }
+    var isIdle: Bool { self.isEmpty }
+}

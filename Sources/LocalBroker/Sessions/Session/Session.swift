@@ -12,7 +12,7 @@ struct HeldSubscription: Sendable, Equatable {
 struct SessionState: Sendable {
     var queue = SessionQueue()
     /// Retained messages still to be sent for new subscriptions.
-    var retained: RetainedDeliveries = RetainedDeliveries()
+    @OnDemand var retained: RetainedDeliveries
     var retainedCredit: RetainedCredit = RetainedCredit()
     /// The session does not need retransmissions of QoS 2 messages that an earlier process of this broker accepted.
     /// Either that process had the session, or the session is new and does not replace a lost one.

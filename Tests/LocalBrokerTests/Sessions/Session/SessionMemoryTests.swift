@@ -75,6 +75,18 @@ struct SessionMemoryTests {
         #expect(original.owedReleases.all == [1] && copy.owedReleases.all == [1, 2])
     }
 
+    @Test("changing a field that is allocated on demand does not copy its collections")
+    func changesInPlace() {
+        var field = OnDemand<[Int]?>()
+        field.wrappedValue = [0, 0]
+        // The address is only compared, never read.
+        let address = { field.wrappedValue?.withUnsafeBytes { Int(bitPattern: $0.baseAddress) } }
+        let before = address()
+        field.wrappedValue?[0] = 1
+        #expect(address() == before)
+        #expect(field.wrappedValue == [1, 0])
+    }
+
     @Test("an offline session frees its queue's buffers only if they are empty, and continues its packet identifiers")
     func emptyBuffers() {
         var state = SessionState()
