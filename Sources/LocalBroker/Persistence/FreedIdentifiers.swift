@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 /// Records the replication batch in which each QoS 2 packet identifier of a client last became free, as seen by a
 /// replica.
@@ -89,36 +90,46 @@ package struct FreedIdentifiers: Sendable {
     ///
     /// - Parameter node: the boot epoch of the failed primary.
     package func failedPrimaries(_ node: UInt64) -> FailedPrimaries {
-        var primaries = FailedPrimaries(node: node, batch: self.unknownThrough)
-        primaries.receipts = self.receipts
-        primaries.sessions = self.batches.mapValues { batches in
+        let sessions: [UInt64: FailedPrimary] = self.batches.mapValues { batches in
             let messages: [FailedPrimary.Message] = batches.filter { $0.key != Shard.confirmationID }.map {
                 FailedPrimary.Message(packetID: $0.key, batch: $0.value)
             }
             let written: UInt64 = batches[Shard.confirmationID] ?? 0
             return FailedPrimary(node: node, batch: max(written, self.unknownThrough), messages: messages)
         }
-        return primaries
+        let tables = FailedPrimaries.Tables(sessions: sessions, receipts: self.receipts)
+        return FailedPrimaries(node: node, batch: self.unknownThrough, tables: tables)
     }
 }
 
 /// What a replica knows about the QoS 2 packet identifiers of all sessions when its primary fails. Each recovered
 /// session gets its part as a `FailedPrimary`, by which it recognizes its client's retransmissions.
-package struct FailedPrimaries: Sendable {
-    fileprivate var sessions: [UInt64: FailedPrimary] = [:]
-    fileprivate var receipts: [UInt64: [UInt16: FreedIdentifiers.Receipt]] = [:]
-    fileprivate let other: FailedPrimary
+package final class FailedPrimaries: Sendable {
+    fileprivate struct Tables: Sendable {
+        var sessions: [UInt64: FailedPrimary] = [:]
+        var receipts: [UInt64: [UInt16: FreedIdentifiers.Receipt]] = [:]
+    }
+
+    private let tables: Mutex<Tables>
+    private let other: FailedPrimary
 
     /// The boot epoch of the failed node.
     var node: UInt64 { self.other.node }
 
-    fileprivate init(node: UInt64, batch: UInt64) {
+    fileprivate init(node: UInt64, batch: UInt64, tables: Tables) {
+        self.tables = Mutex(tables)
         self.other = FailedPrimary(node: node, batch: batch, messages: [])
+    }
+
+    /// Frees the data of all sessions, once each has received its part. Only `node` may be used afterwards.
+    func releaseSessions() {
+        self.tables.withLock { $0 = Tables() }
     }
 
     /// - Parameter replicated: the packet identifiers of the messages that the replica has.
     func failedPrimary(of session: UInt64, replicated: [UInt16]) -> FailedPrimary {
-        var primary = self.sessions[session] ?? self.other
+        let tables: Tables = self.tables.withLock { $0 }
+        var primary = tables.sessions[session] ?? self.other
         let latest = primary.messages.sorted { $0.batch > $1.batch }
         let known = Dictionary(latest.map { ($0.packetID, $0.batch) }) { max($0, $1) }
         // Keep only the most recently freed identifiers. One that became free long ago can be treated like one that was
@@ -127,8 +138,8 @@ package struct FailedPrimaries: Sendable {
             primary.batch = max(primary.batch, latest[FreedIdentifiers.countOfSession].batch)
         }
         let replicatedMessages = replicated.map { packetID in
-            let batch = max(known[packetID] ?? 0, self.sessions[session]?.batch ?? self.other.batch)
-            let since: UInt64 = self.receipts[session]?[packetID]?.since ?? batch
+            let batch = max(known[packetID] ?? 0, tables.sessions[session]?.batch ?? self.other.batch)
+            let since: UInt64 = tables.receipts[session]?[packetID]?.since ?? batch
             return FailedPrimary.Message(packetID: packetID, batch: since, isReplicated: true)
         }
         let taken = Set(replicated)

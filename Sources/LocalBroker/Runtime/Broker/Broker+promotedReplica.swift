@@ -44,6 +44,7 @@ extension Broker {
                 lastContact: lastContact
             )
         )
+        failedPrimaries.releaseSessions()
         promoted.reportDiscards(to: self)
         return promoted
     }
