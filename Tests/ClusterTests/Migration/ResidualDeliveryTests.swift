@@ -84,4 +84,23 @@ struct ResidualDeliveryTests {
         _ = core.onLost("a", now: self.now)
         #expect(core.recentMigrations.sessions(from: self.a).isEmpty != arrives)
     }
+
+    @Test(
+        "a destination lists a migrated session for its source's replica, unless the source is a promoted replica",
+        arguments: [false, true]
+    )
+    func migratedFromPromotedReplica(isPromoted: Bool) {
+        var (core, number) = self.destination(hasAllSubscriptions: true)
+        core.keepsResidualQueues = false
+        if isPromoted { _ = core.onPromotedReplica("a", of: NodeID(name: "p", epoch: 7), now: self.now) }
+        let key = ClaimKey(destination: "b", number: number)
+        _ = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        _ = core.onMessage(.marker(key, source: "a"), from: "a", now: self.now)
+        let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], ByteBuffer())
+        _ = core.onMessage(state, from: "a", now: self.now)
+        _ = core.onComplete(number, source: "a", isReadable: true, now: self.now)
+        #expect(core.recentMigrations.sessions(from: self.a).isEmpty == isPromoted)
+        #expect(core.recentMigrations.mayHaveStaleCopy("s"))
+    }
 }

@@ -319,6 +319,10 @@ extension MigrationCore {
         if claim.refusal == nil { self.directory.forget(claim.message.clientID, upTo: claim.message.epoch) }
         var actions = replaced.map { Action.abandon(number, source: $0) }
         actions += sources.flatMap { self.noteLaggingPeers(number, $0, claim, now: now) }
+        // A promoted replica has no replica of its own, so the sessions that came from it are never listed.
+        for source in sources where self.promotedReplicas.values.contains(source) {
+            self.recentMigrations.removeSessions(from: self.peers.presumedID(of: source))
+        }
         if claim.isOffered, !sources.isEmpty {
             // Only the source was asked. Tell the other nodes where the session is.
             let session = HeldSession(clientID: claim.message.clientID, epoch: claim.message.epoch)

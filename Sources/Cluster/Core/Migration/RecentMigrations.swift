@@ -61,6 +61,12 @@ struct RecentMigrations: Sendable {
         return entry.session
     }
 
+    /// Empties `sessions(from:)` to save memory. It does not affect `mayHaveStaleCopy` or the postponed sessions.
+    mutating func removeSessions(from source: NodeID) {
+        self.recent[source] = nil
+        self.older[source] = nil
+    }
+
     func sessions(from source: NodeID) -> [OfferedSession] {
         (self.older[source] ?? [:]).merging(self.recent[source] ?? [:]) { $1 }.values.sorted {
             $0.clientID < $1.clientID
