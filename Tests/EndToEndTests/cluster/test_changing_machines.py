@@ -116,7 +116,7 @@ def test_a_replaced_member_stays_replaced_after_restarts(add, joins_first):
     assert by_name(nodes[0])[old.name]["replaced_by"] == nodes[-1].name
 
 
-def test_members_that_replace_each_other_and_leave_are_all_reported_until_forgotten(add):
+def test_each_member_that_joins_and_then_stops_has_an_alert_until_it_is_forgotten(add):
     first, names = add(), []
     for _ in range(2):
         extra = add()

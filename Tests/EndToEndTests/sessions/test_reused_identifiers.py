@@ -80,7 +80,7 @@ def test_after_a_new_exchange_only_the_dup_flag_marks_an_equal_message_as_a_retr
         assert received(node) == ["pulse", "late", "new", "pulse"]
 
 
-def test_the_retransmission_of_a_replacing_message_is_recognized_after_a_crash(cluster, tmp_path):
+def test_a_qos_2_message_with_a_reused_identifier_arrives_once_if_resent_after_a_crash(cluster, tmp_path):
     with interrupted(cluster, tmp_path, "reconnect", ["old"]) as (node, publisher):
         send(publisher, 1, "new")
         node.kill()

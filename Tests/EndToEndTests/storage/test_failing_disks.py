@@ -100,7 +100,7 @@ def test_a_node_with_a_read_only_disk_waits_outside_the_cluster(cluster, tmp_pat
 
 
 @pytest.mark.full
-def test_replication_works_at_half_a_second_per_sync(cluster, tmp_path):
+def test_a_failover_loses_no_message_if_each_disk_sync_takes_500_ms(cluster, tmp_path):
     disks = [Disk(tmp_path / name) for name in "ab"]
     for disk in disks:
         disk.set(SYNC_DELAY, 500)

@@ -92,7 +92,7 @@ def test_wildcard_listeners_are_shown_with_the_virtual_address_and_each_nodes_ho
 
 
 @pytest.mark.full
-def test_the_overview_qualifies_unfinished_or_stale_failovers_and_hides_old_or_empty_failovers(node, page):
+def test_the_overview_labels_failovers_in_progress_or_from_stale_replicas_and_hides_old_or_empty_ones(node, page):
     def failover(owner, **changes):
         return {"owner": owner, "sessions": 2, "may_be_stale": False, "age_seconds": 120} | changes
 

@@ -62,7 +62,8 @@ extension ClusterSimulation {
         /// Rule: The source keeps the session until the destination has stored it.
         case unreplicatedMigration
         /// The destination has replicated the session, but dies before the source learns of that.
-        /// Rule: If the destination dies, the source allows for the destination's replica having the session.
+        /// Rule: If the destination dies, the source waits for the destination's promoted replica, which may have the
+        /// session.
         case unconfirmedMigration
         /// A client claims its session from a promoted replica that is not yet linked with the publisher's node.
         /// Rule: A promoted replica serves sessions only once it is linked with all nodes.

@@ -99,7 +99,8 @@ final class OutboxSender {
         }
         var restarted: UInt64 = 0
         if progress.direct != .abandoned {
-            // A session that has migrated back to a restarted member may refuse what is sent directly.
+            // The member's original process gets the segment directly. A restarted process stays in the list, because
+            // a session that has migrated back to it may refuse the direct messages and need the redirected ones.
             peers.removeAll { NodeID(name: $0.name, epoch: $0.epoch) == progress.member }
             restarted = peers.first { $0.name == progress.member.name }?.epoch ?? 0
         }

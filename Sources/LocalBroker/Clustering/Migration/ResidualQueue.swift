@@ -152,8 +152,9 @@ package final class ResidualQueue {
 
     // MARK: Storage
 
-    /// Creates the provisional session that stores the messages. Its original is an ancestor of the migrated session,
-    /// so a merge restores no subscription, and the provisional session ends if the migrated one has ended.
+    /// Creates the provisional session that stores the messages. Its `original` is a state from which the migrated
+    /// session descends. A merge therefore restores none of the provisional session's subscriptions, and the
+    /// provisional session ends if the migrated one has ended.
     private func makeProvisional(of session: Session) -> Session {
         let latest: SessionHome = SessionHome(
             node: self.shard.shared.nodeEpoch.load(ordering: .relaxed),

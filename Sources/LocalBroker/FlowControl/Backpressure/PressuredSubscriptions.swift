@@ -18,7 +18,7 @@ struct PressuredSubscriptions {
     /// The topics of the messages that arrived for the session. Unless `readsAll` is set, they are listed instead of
     /// the session's filters, because a client must not affect topics that it may not read.
     private var topics: Set<[UInt8]> = []
-    /// The session's filters; nil if they are listed themselves.
+    /// Matches `topics` against the session's filters. Nil if `readsAll` is set, because `listed` then holds filters.
     private var index: PressureIndex?
     private(set) var listed: [PressuredFilter] = []
 

@@ -213,8 +213,9 @@ struct WillOrdering {
         self.registry.note([will.connection.deliveryNotice], nowSeconds: self.shard.now.seconds)
     }
 
-    /// The lowest timestamp that replaces this node's retained value. An isolated node cannot know that the client has
-    /// reconnected, and with the current time its will would replace the new connection's value everywhere.
+    /// The timestamp for a retained will: normally just high enough to replace this node's retained value. The current
+    /// time would be unsafe. An isolated node cannot know that the client has reconnected, so its will would replace
+    /// the new connection's value on every node.
     private func stamp(for will: MessageView) -> UInt64 {
         let shared: BrokerShared = self.shard.shared
         var stamp: UInt64 = max(1, will.stamp)
