@@ -165,7 +165,10 @@ struct QueuePagingTests {
         var confirmations: [Int] = []
         let confirm: () -> Void = {
             confirmations.append(shared.reconciliation.redirections.heldBytes)
-            if confirmations.count == 2 { result.succeed(confirmations) }
+            guard confirmations.count == 2 else { return }
+            // The outbox checks the budget only after this function has returned.
+            shared.memoryMarkBytes.store(mark, ordering: .relaxed)
+            result.succeed(confirmations)
         }
         Self.redirect("t", at: broker)
         #expect(broker.linkShard.holdsTooManyRedirections)
@@ -176,7 +179,6 @@ struct QueuePagingTests {
         let areStored = broker.publishFromPeer(peer.slot, none, position: position, stored: confirm).areStored
         #expect(!areStored)
         if areStored { confirm() }
-        shared.memoryMarkBytes.store(mark, ordering: .relaxed)
     }
 
     /// Redirects a message from an outbox, with its topic as the payload.
