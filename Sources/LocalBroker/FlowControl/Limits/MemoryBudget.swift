@@ -34,7 +34,7 @@ struct MemoryBudget: Sendable {
     /// On a small host, sessions get more than half of the memory for stored data, until this many fit.
     private static let preferredSessionCount: Int = 60_000
     /// The default of `BrokerConfiguration.maximumSessions`.
-    static let sessionCountMax: Int = 1_000_000
+    static let sessionCountMax: Int = BrokerConfiguration().maximumSessions
     /// The memory that a retained message uses in addition to its topic and record.
     private static let retainedOverheadBytes: Int = 150
 

@@ -116,7 +116,7 @@ public struct BrokerConfiguration: Sendable {
     ///
     /// Further clients get sessions that end when they disconnect. If ``memoryMark`` is low, the default is lower, and
     /// includes the sessions that the node would adopt in a failover.
-    public var maximumSessions: Int = MemoryBudget.sessionCountMax
+    public var maximumSessions: Int = 1_000_000
     /// The high-water mark for resident memory. Defaults to 80% of the memory available to the process.
     ///
     /// Near the mark, the broker lowers the queue limits of slow clients, then refuses new clients with 0x89.
