@@ -107,6 +107,18 @@ def test_paused_clients_outlast_their_keep_alive_and_small_packets_do_not_wait(c
     assert [upload.result() for upload in uploads] == [ACKNOWLEDGED] * len(schemes)
 
 
+def test_a_packet_that_fits_the_budget_does_not_wait_behind_larger_ones(cameras):
+    data = image(BUDGET * 3 // 4)
+    holder, paused = cameras.connect(), cameras.connect()
+    # This client has sent more than half of the budget, so it keeps its reservation.
+    holder.send(data[:-1000])
+    paused.send(data[:40_000])
+    cameras.connect().expect_ping()
+    assert cameras.upload(cameras.connect(), image(300_000)).result() == ACKNOWLEDGED
+    assert cameras.upload(holder, data[-1000:]).result() == ACKNOWLEDGED
+    assert cameras.upload(paused, data[40_000:]).result() == ACKNOWLEDGED
+
+
 def test_clients_that_disconnect_during_an_upload_free_their_places(cameras):
     holder, _ = cameras.occupy(BUDGET - 1000)
     paused = cameras.connect()

@@ -9,10 +9,23 @@ struct UploadBudgetTests {
     @Test("uploads that exceed the budget wait, and are granted in the order of their requests")
     func order() {
         var budget = UploadBudget()
-        let requests = zip(self.keys, [60, 60, 10, 60]).map { budget.request($0, size: $1, limit: 100) }
+        let requests = zip(self.keys, [60, 55, 45, 41]).map { budget.request($0, size: $1, limit: 100) }
         #expect(requests == [[self.keys[0]], [], [], []])
         #expect(budget.release(self.keys[0], limit: 100) == [self.keys[1], self.keys[2]])
-        #expect(budget.reservedBytes == 70)
+        #expect(budget.reservedBytes == 100)
+    }
+
+    @Test("an upload that fits overtakes those that wait, but a series of such uploads cannot keep them waiting")
+    func overtaking() {
+        var budget = UploadBudget()
+        let requests = zip(self.keys, [60, 500, 10]).map { budget.request($0, size: $1, limit: 100) }
+        #expect(requests == [[self.keys[0]], [], [self.keys[2]]])
+        #expect(budget.release(self.keys[0], limit: 100) == [])
+        #expect(budget.request(self.keys[3], size: 10, limit: 100) == [])
+        #expect(budget.release(self.keys[2], limit: 100) == [self.keys[1]])
+        #expect(budget.release(self.keys[1], limit: 100) == [self.keys[3]])
+        #expect(budget.request(self.keys[0], size: 95, limit: 100) == [])
+        #expect(budget.request(self.keys[1], size: 10, limit: 100) == [self.keys[1]])
     }
 
     @Test("a packet larger than the whole upload budget is granted memory once no other upload holds any")
@@ -26,9 +39,10 @@ struct UploadBudgetTests {
     @Test("if an upload is cancelled while it waits for memory, the next waiting upload takes its place")
     func leaving() {
         var budget = UploadBudget()
-        for (key, size) in zip(self.keys, [60, 60, 10]) { _ = budget.request(key, size: size, limit: 100) }
-        #expect(budget.release(self.keys[1], limit: 100) == [self.keys[2]])
-        #expect(budget.waitingCount == 0 && budget.reservedBytes == 70)
+        for (key, size) in zip(self.keys, [40, 30, 70, 50]) { _ = budget.request(key, size: size, limit: 100) }
+        #expect(budget.release(self.keys[1], limit: 100) == [])
+        #expect(budget.release(self.keys[2], limit: 100) == [self.keys[3]])
+        #expect(budget.waitingCount == 0 && budget.reservedBytes == 90)
     }
 
     @Test(
