@@ -41,9 +41,12 @@ package enum Readiness {
         return findings
     }
 
-    /// Whether the node holds a virtual address and has clients. Such a node stays ready at a limit. Otherwise the
+    /// Whether the node may hold a virtual address and has clients. Such a node stays ready at a limit. Otherwise the
     /// address would move, the clients would fill the partner, and they would be disconnected over and over.
+    ///
+    /// keepalived can also be used without `--virtual-address`, so any node with a partner may hold such an address.
     private static func servesVirtualAddress(_ status: StatusRequest.Response) -> Bool {
-        status.virtualAddress?.holders.contains(status.node.name) == true && status.broker.clientsConnected > 0
+        let mayHold: Bool = status.virtualAddress?.holders.contains(status.node.name) ?? !status.linkedMembers.isEmpty
+        return mayHold && status.broker.clientsConnected > 0
     }
 }

@@ -90,6 +90,19 @@ struct StatusTests {
         #expect(Readiness.findings(response) == [.memory])
     }
 
+    @Test("without --virtual-address, a node that has a partner stays ready at a limit while it has clients")
+    func readinessAtLimitWithUnknownAddress() {
+        var response = Self.response { _, _, cluster in
+            var link = Self.link("n2", .connected)
+            link.isInSync = true
+            cluster.links = [link]
+        }
+        (response.node.acceptsClients, response.node.shortage) = (true, Shortage.connections.rawValue)
+        #expect(Readiness.findings(response) == [.connections])
+        response.broker.clientsConnected = 1
+        #expect(Readiness.findings(response).isEmpty)
+    }
+
     @Test("a node is ready only if it accepts clients, its storage works, and it has caught up with the cluster")
     func readiness() {
         var response = Self.response { _, _, cluster in
