@@ -35,6 +35,8 @@ struct StoredDataUsage: Sendable {
 
     private func retainedAlert(of node: String) -> Alert? {
         let (count, bytes) = (self.retainedCount, self.retainedBytes)
+        // A limit of 0 turns retained messages off, and an alert about that would never end.
+        guard count.limit > 0, bytes.limit > 0 else { return nil }
         guard max(count.percent, bytes.percent) >= Self.warningPercent else { return nil }
         let isFull: Bool = count.percent >= 100 || bytes.percent >= Self.fullBytesPercent
         let effect: String = isFull ? ", so messages for new topics are not retained" : ""

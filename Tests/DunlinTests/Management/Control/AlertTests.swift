@@ -54,6 +54,12 @@ struct AlertTests {
         }
     }
 
+    @Test("a node on which a limit of 0 turns retained messages off raises no alert about them")
+    func retainedMessagesOff() {
+        #expect(Self.kinds { $0.storedData.retainedCount = LimitUsage(used: 0, limit: 0) } == [])
+        #expect(Self.kinds { $0.storedData.retainedBytes = LimitUsage(used: 0, limit: 0) } == [])
+    }
+
     @Test("a node raises a warning or critical alert if it lacks resources, refuses clients or is rejected by peers")
     func resources() {
         #expect(Self.kinds { _ in } == [])
