@@ -44,9 +44,16 @@ struct ReplayPosition {
         guard id.isPresent else { return }
         self.delivered[id.stream] = (max(self.delivered[id.stream]?.sequence ?? 0, id.sequence), now)
         guard self.delivered.count > ReplayTicket.streamsMax else { return }
-        // Keep only the most recently used streams. Streams can accumulate quickly, because each will has its own.
-        let recent = self.delivered.sorted { $0.value.time > $1.value.time }.prefix(ReplayTicket.streamsMax / 2)
-        self.delivered = Dictionary(uniqueKeysWithValues: recent.map { ($0.key, $0.value) })
+        let newestFirst = self.delivered.sorted { $0.value.time > $1.value.time }
+        self.delivered = Self.keeping(ReplayTicket.streamsMax / 2, of: newestFirst)
+    }
+
+    /// The first `count` streams, with those of wills last. Each will has its own stream, so a burst of wills would
+    /// otherwise displace the position of the ordinary messages, which would then be replayed a second time.
+    private static func keeping<Value>(_ count: Int, of streams: [(key: UInt64, value: Value)]) -> [UInt64: Value] {
+        func isWill(_ stream: UInt64) -> Bool { MessageID(stream: stream, sequence: 0).isWill }
+        let ordered = streams.filter { !isWill($0.key) } + streams.filter { isWill($0.key) }
+        return Dictionary(uniqueKeysWithValues: ordered.prefix(count).map { ($0.key, $0.value) })
     }
 
     /// - Parameter offset: where the message begins in the connection's bytes.
@@ -95,11 +102,7 @@ struct ReplayPosition {
             ticket.since = max(now.shifted(by: -self.replayMilliseconds), self.subscribedAt ?? 0)
         }
         let delivered = self.delivered.filter { !rewound.isEmpty || $0.value.time >= since }.mapValues(\.sequence)
-        ticket.delivered = Dictionary(
-            uniqueKeysWithValues: delivered.merging(rewound) { $1 }.prefix(ReplayTicket.streamsMax).map {
-                ($0.key, $0.value)
-            }
-        )
+        ticket.delivered = Self.keeping(ReplayTicket.streamsMax, of: Array(delivered.merging(rewound) { $1 }))
         return ticket
     }
 }

@@ -35,6 +35,18 @@ struct ReplayPositionTests {
         #expect(self.lastDelivered(unacknowledged: 8_192..<10_240) == 10)
     }
 
+    @Test("a failover replay omits the messages that a client received before a burst of wills")
+    mutating func wills() {
+        self.send(1...10, acknowledged: 0, now: 19_000)
+        for client: UInt64 in 1...5_000 {
+            let will = MessageID(willOf: AcceptedConnection(client: client, epoch: 1))
+            self.position.onDelivered(will, now: 19_500)
+            _ = self.position.onSending(will, at: 10_240 + client * 100, now: 19_500)
+        }
+        let found = [510_340, 10_340].map { self.lastDelivered(unacknowledged: $0..<510_340) }
+        #expect(found == [10, 10])
+    }
+
     @Test("a failover replay omits an old message even if TLS overhead makes it seem unacknowledged")
     mutating func old() {
         self.send(1...1, acknowledged: 0, now: 10_000)
