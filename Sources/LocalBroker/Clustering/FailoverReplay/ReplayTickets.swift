@@ -5,10 +5,14 @@
 /// several similar clients, or one that has already returned. In doubt, it gets less rather than a duplicate:
 ///
 /// - It can use only a ticket of the latest interruption, and starts at the furthest position of all similar clients.
+/// - It cannot use the ticket of an interruption after which a similar connection has ended without a ticket.
 /// - When a connection ends, the unused tickets from before it began are *retired*, because its client could take one.
 /// - They are also retired `returnMilliseconds` after a match by alias, because that client may lose its connection
 ///   without the node noticing. Until then, its next connection cannot be told from the return of a similar client.
 /// - A ticket that arrives only after such a connection has ended, as after a network partition, is retired at once.
+///
+/// A client that abandons a connection without its node noticing can still take the ticket of a similar client. Only
+/// refusing all replays while any similar connection is open would prevent that.
 ///
 /// Retired tickets count as used, and the nodes exchange all uses. On a new link, they also exchange the tickets of
 /// other processes, because the peer may be the only node that knows of a client's return.
@@ -65,9 +69,11 @@ package struct ReplayTickets: Sendable {
     ) -> [ReplaySubscriber] {
         let (running, failures) = (peers.union([process]), self.confirmed(contacts))
         return self.subscribers.keys.compactMap { key in
-            guard self.uses[key]?.use != .byOwner, let subscriber = self.interrupted(key, failures: failures),
+            guard self.uses[key]?.use != .byOwner, var subscriber = self.interrupted(key, failures: failures),
                 let ticket = subscriber.ticket
             else { return nil }
+            // The peer may not know of the connections that have ended since.
+            subscriber.aliases.removeAll { self.aliases[$0]?.isOutdated(ticket) == true }
             guard key.process != process else { return subscriber }
             let hasRestarted = running.contains { $0.name == key.process.name && $0 != key.process }
             return ticket.time >= earliest && (ticket.failed == nil || hasRestarted) ? subscriber : nil
@@ -174,7 +180,11 @@ package struct ReplayTickets: Sendable {
         self.use(own.filter { self.hasEnded($0, by: subscribedAt) }, .byOwner, now: now)
         self.noteReturn(of: subscriber.identity, at: subscribedAt)
         self.retire(subscriber.aliases, endedBy: subscribedAt, now: now)
-        if !subscriber.isOpen { self.add(subscriber) }
+        guard subscriber.isOpen else { return self.add(subscriber) }
+        for alias in subscriber.aliases {
+            self.aliases[alias]?.lastClosed = (now, subscriber.key.process)
+            self.noteReturn(of: alias, at: now)
+        }
     }
 
     /// Retires the tickets that similar clients have not used within `returnMilliseconds`. Call it regularly.
@@ -302,7 +312,9 @@ package struct ReplayTickets: Sendable {
         for (ticket, process) in groups.compactMap({ $0.latest(failures: failures) }) {
             latest = SimilarSubscribers.merge(latest, with: ticket, of: process)
         }
-        guard let (ticket, process) = latest, ticket.time >= max(earliest, self.horizon) else { return nil }
+        guard let (ticket, process) = latest, ticket.time >= max(earliest, self.horizon),
+            !groups.contains(where: { $0.isOutdated(ticket) })
+        else { return nil }
         for group in groups {
             if let key = group.unused(of: process, hasFailed: failures[process] != nil, excluding: taken) {
                 return (ticket, key)

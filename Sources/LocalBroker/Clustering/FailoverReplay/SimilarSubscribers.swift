@@ -16,6 +16,8 @@ struct SimilarSubscribers: Sendable {
     private var members: [Process: Members] = [:]
     /// The furthest position of all ended connections, and the process of the latest one.
     private var furthest: (ticket: ReplayTicket, process: Process)?
+    /// The latest connection that has ended without a ticket.
+    var lastClosed: (time: UInt64, process: Process)?
     private(set) var count: Int = 0
 
     mutating func insert(_ subscriber: ReplaySubscriber, isUsed: Bool) {
@@ -55,6 +57,14 @@ struct SimilarSubscribers: Sendable {
             guard self.members[failure.key]?.openCount ?? 0 > 0 else { return latest }
             return Self.merge(latest, with: ReplayTicket(failureOf: failure.key, at: failure.value), of: failure.key)
         }
+    }
+
+    /// Whether a connection that has ended without a ticket has received messages that this ticket would replay.
+    ///
+    /// A connection to the failed process itself does not count. It ended before the failure, even if the time of the
+    /// ticket is earlier because that process was behind.
+    func isOutdated(_ ticket: ReplayTicket) -> Bool {
+        self.lastClosed.map { $0.time > ticket.time && $0.process != ticket.failed } ?? false
     }
 
     func unused(of process: Process, hasFailed: Bool, excluding taken: Set<Key>) -> Key? {

@@ -44,6 +44,46 @@ struct ReplayTicketsTests {
         #expect(starts == [4_900, nil, 4_900])
     }
 
+    /// Ends a look-alike client's connection that began before the failure, without leaving a ticket.
+    private mutating func closeSimilar(at process: ReplaySubscriber.Process, now: UInt64) {
+        let similar = ReplaySubscriber(key: .init(process: process, connection: 8), identity: 8, aliases: [70])
+        self.tickets.onEnded(similar, subscribedAt: 1_000, now: now)
+    }
+
+    @Test(
+        "a failover replay requires the original client ID once a look-alike client on another node has disconnected",
+        arguments: [("b", 6_000, nil), ("b", 4_000, 4_900), ("a", 6_000, 4_900)] as [(String, UInt64, UInt64?)]
+    )
+    mutating func disconnected(node: String, time: UInt64, start: UInt64?) {
+        self.tickets.add(self.subscriber(1, aliases: [70]))
+        self.closeSimilar(at: .init(name: node, epoch: 1), now: time)
+        let starts = [3, 1].map { self.take($0, aliases: [70]) }
+        #expect(starts == [start, 4_900])
+    }
+
+    @Test("a restarted node gives no failover replay to a look-alike client that disconnected after the failure")
+    mutating func disconnectedBeforeRestart() {
+        let survivor = ReplaySubscriber.Process(name: "b", epoch: 1)
+        self.tickets.add(self.subscriber(1, aliases: [70]))
+        self.closeSimilar(at: survivor, now: 6_000)
+        let peers: Set<ReplaySubscriber.Process> = [.init(name: "a", epoch: 2)]
+        let reported = self.tickets.toReport(by: survivor, peers: peers, contacts: [self.failed: 5_000], earliest: 0)
+        self.tickets = ReplayTickets()
+        for subscriber in reported { self.tickets.addReported(subscriber, shift: 0, now: 8_000) }
+        let starts = [3, 1].map { self.take($0, aliases: [70]) }
+        #expect(starts == [nil, 4_900])
+    }
+
+    @Test("a ticket that arrives late gives no failover replay to a look-alike client that disconnected meanwhile")
+    mutating func disconnectedDuringPartition() {
+        self.closeSimilar(at: .init(name: "b", epoch: 1), now: 6_000)
+        var stopped = self.subscriber(1, aliases: [70])
+        stopped.ticket = ReplayTicket(time: 5_000, since: 3_000)
+        self.tickets.addReported(stopped, shift: 0, now: 8_000)
+        let starts = [3, 1].map { self.take($0, aliases: [70]) }
+        #expect(starts == [nil, 3_000])
+    }
+
     @Test("if a failed node was behind with deliveries, its clients' failover replay starts at its last confirmation")
     mutating func confirmations() {
         let starts = [nil, 49_950, 47_000, 1_000].map { (time: UInt64?) in
