@@ -19,11 +19,16 @@ struct ConnectionLog: Sendable {
         var isDirect: Bool
     }
 
+    /// An entry's place in the log.
     private struct Item: Sendable {
         let client: UInt64
         let serial: UInt64
-        /// Where the entry came from; nil for a direct entry.
-        let source: ConnectionPosition?
+    }
+
+    /// The place of an entry that is not direct, and where the entry came from.
+    private struct RelayedItem: Sendable {
+        let item: Item
+        let source: ConnectionPosition
         /// Shared by consecutive items with the same source, and higher for later ones.
         let run: UInt64
     }
@@ -33,10 +38,10 @@ struct ConnectionLog: Sendable {
 
     private let capacityMin: Int
     private var entries: [UInt64: Entry] = [:]
-    /// Sorted by serial. Replaced entries remain until the next compaction.
-    private var order: [Item] = []
-    /// The direct items of `order`, so that links need not scan those of all other nodes.
-    private var directOrder: [Item] = []
+    /// Each entry has an item in one of these arrays, which are sorted by serial. The items of replaced entries remain
+    /// until the next compaction.
+    private var direct: [Item] = []
+    private var relayed: [RelayedItem] = []
     private var localCount: Int = 0
     /// The highest epoch that was evicted. Without it, nodes could pass evicted entries to each other indefinitely.
     private var evictedEpoch: UInt64 = 0
@@ -70,12 +75,13 @@ struct ConnectionLog: Sendable {
             let mayBeUnsent: Bool =
                 old.map { $0.isDirect && nowSeconds - Int($0.notedAtSeconds) <= Self.sendingSeconds } ?? false
             let source: ConnectionPosition? = mayBeUnsent ? nil : source
-            let run: UInt64 = self.order.last.flatMap { $0.source == source ? $0.run : nil } ?? self.serial
-            let item: Item = Item(client: connection.client, serial: self.serial, source: source, run: run)
-            self.order.append(item)
-            if source == nil {
+            let item: Item = Item(client: connection.client, serial: self.serial)
+            if let source {
+                let run: UInt64 = self.relayed.last.flatMap { $0.source == source ? $0.run : nil } ?? self.serial
+                self.relayed.append(RelayedItem(item: item, source: source, run: run))
+            } else {
                 self.directSerial = self.serial
-                self.directOrder.append(item)
+                self.direct.append(item)
             }
             self.entries[connection.client] = Entry(
                 epoch: connection.epoch,
@@ -90,7 +96,7 @@ struct ConnectionLog: Sendable {
         let capacity: Int = max(self.capacityMin, 2 * self.localCount)
         if self.entries.count > capacity {
             self.compact(to: capacity - capacity / 4)
-        } else if self.order.count > 2 * self.entries.count {
+        } else if self.direct.count + self.relayed.count > 2 * self.entries.count {
             self.compact(to: capacity)
         }
         return old
@@ -130,31 +136,47 @@ struct ConnectionLog: Sendable {
     }
 
     func page(after serial: UInt64, countMax: Int, selection: ConnectionSelection = .direct) -> ConnectionPage {
-        let isDirect: Bool = selection == .direct
-        let order: [Item] = isDirect ? self.directOrder : self.order
-        var index: Int = Self.firstIndex(in: order, from: 0) { $0.serial > serial }
-        var connections: [AcceptedConnection] = []
-        var end: UInt64 = self.directSerial
-        var receipts: [UInt64: UInt64] = [:]
-        if case .relayed(let through, let known) = selection { (end, receipts) = (min(self.serial, through), known) }
-        while index < order.count, order[index].serial <= end {
-            let item: Item = order[index]
-            index += 1
-            guard item.source.map({ $0.serial > receipts[$0.node, default: 0] }) ?? isDirect else {
-                // Every link reads the entries of every node, so skipping them one by one would cost N² steps per
-                // connect.
-                index = Self.firstIndex(in: order, from: index) { $0.run > item.run }
-                continue
+        switch selection {
+        case .direct:
+            let start: Int = Self.firstIndex(in: self.direct, from: 0) { $0.serial > serial }
+            var page: ConnectionPage = self.page(of: self.direct[start...], countMax: countMax, end: self.directSerial)
+            if page.connections.isEmpty { page.serial = self.serial }
+            return page
+        case .relayed(let through, let receipts):
+            let end: UInt64 = min(self.serial, through)
+            var index: Int = Self.firstIndex(in: self.relayed, from: 0) { $0.item.serial > serial }
+            let items = AnyIterator<Item> {
+                while index < self.relayed.count, self.relayed[index].item.serial <= end {
+                    let next: RelayedItem = self.relayed[index]
+                    index += 1
+                    if next.source.serial > receipts[next.source.node, default: 0] { return next.item }
+                    // Every link reads the entries of every node, so skipping them one by one would cost N² steps per
+                    // connect.
+                    index = Self.firstIndex(in: self.relayed, from: index) { $0.run > next.run }
+                }
+                return nil
             }
+            return self.page(of: items, countMax: countMax, end: end)
+        }
+    }
+
+    /// - Parameter end: the position of the page if it is not full.
+    private func page(of items: some Sequence<Item>, countMax: Int, end: UInt64) -> ConnectionPage {
+        var connections: [AcceptedConnection] = []
+        for item in items {
             guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
             connections.append(AcceptedConnection(client: item.client, epoch: entry.epoch))
             if connections.count >= countMax { return ConnectionPage(connections: connections, serial: item.serial) }
         }
-        return ConnectionPage(connections: connections, serial: isDirect && connections.isEmpty ? self.serial : end)
+        return ConnectionPage(connections: connections, serial: end)
     }
 
     /// Binary search. `isAfter` must hold for all items that follow one for which it holds.
-    private static func firstIndex(in order: [Item], from start: Int, where isAfter: (Item) -> Bool) -> Int {
+    private static func firstIndex<Element>(
+        in order: [Element],
+        from start: Int,
+        where isAfter: (Element) -> Bool
+    ) -> Int {
         guard start < order.count, !isAfter(order[start]) else { return start }
         var low: Int = start
         var high: Int = order.count
@@ -168,13 +190,20 @@ struct ConnectionLog: Sendable {
     /// Evicts the oldest entries that are not local until `count` remain, and removes replaced items. It works in
     /// place, because it runs every minute and new arrays of this size would fragment the heap.
     private mutating func compact(to count: Int) {
-        for item in self.order where self.entries.count > count {
+        self.evict(to: count)
+        let entries: [UInt64: Entry] = self.entries
+        self.direct.removeAll { entries[$0.client]?.serial != $0.serial }
+        self.relayed.removeAll { entries[$0.item.client]?.serial != $0.item.serial }
+    }
+
+    private mutating func evict(to count: Int) {
+        var (direct, relayed) = (self.direct[...], self.relayed[...])
+        while self.entries.count > count {
+            let isDirectOlder: Bool = (direct.first?.serial ?? .max) < (relayed.first?.item.serial ?? .max)
+            guard let item: Item = isDirectOlder ? direct.popFirst() : relayed.popFirst()?.item else { return }
             guard let entry = self.entries[item.client], entry.serial == item.serial, !entry.isLocal else { continue }
             self.entries[item.client] = nil
             self.evictedEpoch = max(self.evictedEpoch, entry.epoch)
         }
-        let entries: [UInt64: Entry] = self.entries
-        self.order.removeAll { entries[$0.client]?.serial != $0.serial }
-        self.directOrder.removeAll { entries[$0.client]?.serial != $0.serial }
     }
 }

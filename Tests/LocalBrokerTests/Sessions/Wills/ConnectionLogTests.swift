@@ -38,6 +38,33 @@ struct ConnectionLogTests {
         #expect(clients == [1, 4, 5])
     }
 
+    @Test("a full connection log evicts its oldest entries first, whether they are direct or relayed")
+    func evictsInOrder() {
+        var log = ConnectionLog(capacityMin: 8)
+        for number: UInt64 in 1...9 {
+            let source = number % 2 == 0 ? ConnectionPosition(node: 7, serial: number) : nil
+            log.note(self.connection(number, number), source: source, nowSeconds: 0)
+        }
+        let relayed = log.page(after: 0, countMax: 9, selection: .relayed(through: .max, receipts: [:]))
+        #expect(log.page(after: 0, countMax: 9).connections.map(\.client) == [5, 7, 9])
+        #expect(relayed.connections.map(\.client) == [4, 6, 8])
+    }
+
+    @Test("a page of relayed connections omits direct entries and those that the receiver has from their source")
+    func relayedPages() {
+        var log = ConnectionLog()
+        let (known, new) = (ConnectionPosition(node: 7, serial: 1), ConnectionPosition(node: 7, serial: 2))
+        for (number, source) in zip(UInt64(1)..., [known, nil, known, new, nil, new, known, new]) {
+            log.note(self.connection(number, number), source: source, nowSeconds: 0)
+        }
+        let selection = ConnectionSelection.relayed(through: 7, receipts: [7: 1])
+        let first = ConnectionPage(connections: [self.connection(4, 4)], serial: 4)
+        let second = ConnectionPage(connections: [self.connection(6, 6)], serial: 7)
+        #expect(log.page(after: 0, countMax: 1, selection: selection) == first)
+        #expect(log.page(after: 4, countMax: 9, selection: selection) == second)
+        #expect(log.page(after: 5, countMax: 9) == ConnectionPage(connections: [], serial: 8))
+    }
+
     @Test("a replaced connection's will is published only if data arrived on that connection after its replacement")
     func registry() {
         let registry = WillRegistry()
