@@ -40,7 +40,7 @@ package final class BridgeSessionConnection {
     /// The session's subscriptions, sorted by filter. Those that begin with `$bridge/` match no messages.
     package var subscriptions: [(filter: String, qos: QoS)] {
         var all: [(filter: String, qos: QoS)] = []
-        for (filter, held) in self.session?.state.subscriptions ?? [:]
+        for (filter, held) in self.session?.state.subscriptions ?? HeldSubscriptions()
         where !filter.bytes.starts(with: MissedRetained.prefix) {
             all.append((String(decoding: filter.bytes, as: UTF8.self), QoS(rawValue: held.options.qos) ?? .atMostOnce))
         }

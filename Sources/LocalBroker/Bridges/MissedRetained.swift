@@ -78,9 +78,9 @@ struct MissedRetained {
     /// Starts a replay of the missed values, and queues as many missed deletions as there is room for.
     func resend() {
         let (shard, session): (Shard, Session) = (self.queue.shard, self.queue.session)
-        let rules: [FilterKey: HeldSubscription] = self.queue.outgoingSubscriptions
+        let rules: [HeldSubscriptions.Element] = self.queue.outgoingSubscriptions
         if let stamps: ClosedRange<UInt64> = self.summary.stamps {
-            for filter in rules.keys { self.queue.restartRetained(filter.bytes, stamps: stamps) }
+            for (filter, _) in rules { self.queue.restartRetained(filter.bytes, stamps: stamps) }
         }
         let change: SubscriptionChange = shard.takeChange()
         var deletions: [[UInt8]] = []
@@ -141,7 +141,7 @@ struct MissedRetained {
     func resendImported() {
         let (shard, session): (Shard, Session) = (self.queue.shard, self.queue.session)
         guard session.state.subscriptions[FilterKey(Self.importMarker)] != nil else { return }
-        for filter in self.queue.outgoingSubscriptions.keys {
+        for (filter, _) in self.queue.outgoingSubscriptions {
             self.queue.restartRetained(filter.bytes, onlyImported: true)
         }
         let change: SubscriptionChange = shard.takeChange()
@@ -187,7 +187,7 @@ struct MissedRetained {
         return true
     }
 
-    private func sendDeletion(of topic: [UInt8], rules: [FilterKey: HeldSubscription]) {
+    private func sendDeletion(of topic: [UInt8], rules: [HeldSubscriptions.Element]) {
         let shard: Shard = self.queue.shard
         // The queue copies the message before the closure returns.
         topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> Void in
@@ -215,7 +215,7 @@ extension BridgeQueue {
     var missedRetained: MissedRetained { MissedRetained(queue: self) }
 
     /// The subscriptions that are not markers.
-    var outgoingSubscriptions: [FilterKey: HeldSubscription] {
+    var outgoingSubscriptions: [HeldSubscriptions.Element] {
         self.session.state.subscriptions.filter { !$0.key.bytes.starts(with: BridgeSession.prefix.utf8) }
     }
 }

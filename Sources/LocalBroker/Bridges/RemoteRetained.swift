@@ -20,7 +20,7 @@ struct RemoteRetained {
 
     init(_ queue: BridgeQueue) {
         self.isExact = queue.hasAllChangesInMemory
-        self.outgoingFilters = queue.outgoingSubscriptions.keys.map(\.bytes)
+        self.outgoingFilters = queue.outgoingSubscriptions.map(\.key.bytes)
         self.firstUnsentStamp = queue.bridge.unconfirmed.reduce(queue.shard.shared.makeStamp().rawValue) {
             min($0, $1.stamp)
         }

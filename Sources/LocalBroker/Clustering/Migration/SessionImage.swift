@@ -36,7 +36,7 @@ enum SessionImage {
 
     // MARK: Writing
 
-    static func encode(_ subscriptions: [FilterKey: HeldSubscription]) -> ByteBuffer {
+    static func encode(_ subscriptions: HeldSubscriptions) -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.writeInteger(UInt32(subscriptions.count))
         for (filter, held) in subscriptions {

@@ -5,8 +5,8 @@ import Protocol
 struct PressuredSubscriptions {
     /// Everything about a session that determines its filters.
     struct Inputs: Equatable {
-        /// Shares its memory with the session's dictionary until that changes, so a comparison is normally immediate.
-        var subscriptions: [FilterKey: HeldSubscription]
+        /// Shares its memory with the session's subscriptions until they change, so a comparison is normally immediate.
+        var subscriptions: HeldSubscriptions
         var condition: PressuredFilter.Condition
         var isConnected: Bool
         var readsAll: Bool

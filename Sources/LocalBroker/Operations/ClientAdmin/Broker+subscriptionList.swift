@@ -1,8 +1,8 @@
-/// A session's subscriptions. The dictionary shares the session's storage, so a large one can be searched off the loop.
+/// A session's subscriptions. They share the session's memory, so a large number can be searched off the loop.
 private struct SubscriberSnapshot: Sendable {
     var client: String
     var isConnected: Bool
-    var subscriptions: [FilterKey: HeldSubscription]
+    var subscriptions: HeldSubscriptions
 }
 
 extension Broker {

@@ -5,7 +5,7 @@ extension Shard {
     enum Timer {
         case connection(UInt64)
         /// The delayed will or the expiry of an offline session.
-        case session(ClientID, token: UInt64, disconnects: UInt64)
+        case session(token: UInt64, disconnects: UInt64, slot: UInt32)
     }
 
     private static let timersPerTurn: Int = 512
@@ -43,16 +43,16 @@ extension Shard {
     private func look(at timer: Timer) {
         switch timer {
         case .connection(let id): self.connections[id]?.onTimer()
-        case .session(let clientID, let token, let disconnects):
-            guard let session = self.session(clientID, token: token, disconnects: disconnects) else { return }
+        case .session(let token, let disconnects, let slot):
+            guard let session = self.session(inSlot: slot, token: token, disconnects: disconnects) else { return }
             self.onTimer(of: session)
         }
     }
 
     /// The session that a timer was set for, if its client has stayed offline since then.
-    private func session(_ clientID: ClientID, token: UInt64, disconnects: UInt64) -> Session? {
-        guard let session = self.sessions[clientID], session.location.token == token, session.connection == nil,
-            session.phase == .present, session.disconnects == disconnects
+    private func session(inSlot slot: UInt32, token: UInt64, disconnects: UInt64) -> Session? {
+        guard let session = self.sessions[slot: slot], session.location.token == token, session.connection == nil,
+            session.phase == .present, session.disconnects == disconnects, self.sessions[session.clientID] === session
         else { return nil }
         return session
     }

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// The fields that few sessions use, or that a session uses only briefly. A node can have a hundred thousand offline
-/// sessions, so these fields take memory only while one of them is set. A field that ordinary messages use does not
+/// sessions, so these fields take memory only while one of them is set. A field that ordinary messages set does not
 /// belong here.
 extension Session {
     struct Occasional: MostlyIdle {
@@ -11,13 +11,15 @@ extension Session {
         fileprivate var displacement: (count: Int, bytes: Int) = (0, 0)
         fileprivate var nextExpirySearch: NIODeadline = .distantPast
         fileprivate var drops: RecentDrops?
+        fileprivate var sink: PageSink?
+        fileprivate var replicaAwaitedUntil: NIODeadline = .distantPast
 
         static var idle: Occasional { Occasional() }
 
         var isIdle: Bool {
             self.drops == nil && self.onWanted == nil && self.heldRedirections == nil
                 && self.heldShardTransfers.isEmpty && self.displacement == (0, 0)
-                && self.nextExpirySearch == .distantPast
+                && self.nextExpirySearch == .distantPast && self.sink == nil && self.replicaAwaitedUntil == .distantPast
         }
     }
 
@@ -51,6 +53,18 @@ extension Session {
         _modify { yield &self.occasional.nextExpirySearch }
     }
 
+    /// Receives another node's queue in pages while the session's claim is open.
+    var sink: PageSink? {
+        get { self.occasional.sink }
+        _modify { yield &self.occasional.sink }
+    }
+
+    /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
+    var replicaAwaitedUntil: NIODeadline {
+        get { self.occasional.replicaAwaitedUntil }
+        _modify { yield &self.occasional.replicaAwaitedUntil }
+    }
+
     /// The dropped messages that have yet to be reported.
     var drops: RecentDrops? {
         get { self.occasional.drops }
@@ -63,6 +77,7 @@ extension SessionState {
     struct Occasional: MostlyIdle, Sendable {
         fileprivate var suspendedShares: Set<FilterKey> = []
         fileprivate var owedReleases: PacketIDSet = PacketIDSet()
+        fileprivate var carriedIdentifiers: PacketIDSet = PacketIDSet()
         fileprivate var offlineDeadlines: OfflineDeadlines?
         fileprivate var importMark: UInt64 = 0
         fileprivate var mergeEpoch: UInt64 = 0
@@ -71,7 +86,7 @@ extension SessionState {
 
         var isIdle: Bool {
             self.suspendedShares.isEmpty && self.owedReleases.count == 0 && self.offlineDeadlines == nil
-                && self.importMark == 0 && self.mergeEpoch == 0
+                && self.importMark == 0 && self.mergeEpoch == 0 && self.carriedIdentifiers.count == 0
         }
     }
 
@@ -86,6 +101,13 @@ extension SessionState {
     var owedReleases: PacketIDSet {
         get { self.occasional.owedReleases }
         _modify { yield &self.occasional.owedReleases }
+    }
+
+    /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent
+    /// them. Any that remain when the queue is empty become `owedReleases`.
+    var carriedIdentifiers: PacketIDSet {
+        get { self.occasional.carriedIdentifiers }
+        _modify { yield &self.occasional.carriedIdentifiers }
     }
 
     /// The expiry and will deadlines. Set only while an offline session is being transferred.

@@ -24,7 +24,7 @@ struct SessionState: Sendable {
     /// The user that the session belongs to. No other user can resume it.
     var userName: UserName?
     /// Keyed by filter, including the `$share/` prefix of a shared subscription.
-    var subscriptions: [FilterKey: HeldSubscription] = [:]
+    var subscriptions: HeldSubscriptions = HeldSubscriptions()
     /// The size of all filters.
     var filterBytes = 0
     var shares = ShareNumbers()
@@ -37,9 +37,6 @@ struct SessionState: Sendable {
     var received = PacketIDSet()
     /// The identifiers in `received` whose messages the peers may lack, such as those that an earlier process received.
     var unconfirmed = PacketIDSet()
-    /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent
-    /// them. Any that remain when the queue is empty become `owedReleases`.
-    var carriedIdentifiers = PacketIDSet()
     /// The peers' confirmations that were outstanding when the client disconnected; nil if there were none.
     var openReceipts: OpenReceipts?
     /// The number under which the session is stored; 0 if it is not stored.
@@ -165,10 +162,6 @@ final class Session {
     var hasUnstoredFingerprints: Bool = false
     /// Decides which messages the session accepts while it migrates between nodes.
     var cutover: MigrationCutover?
-    /// Receives another node's queue in pages while the session's claim is open.
-    var sink: PageSink?
-    /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
-    var replicaAwaitedUntil = NIODeadline.distantPast
     /// Until this time, the node that the session has migrated from may still have it on disk.
     var sourceSyncedAt: NIODeadline = .distantPast
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
@@ -234,5 +227,5 @@ extension SessionState {
         if self.unconfirmed.count == 0 { self.unconfirmed = PacketIDSet() }
     }
 
-    var subscribesExactlyOnce: Bool { self.subscriptions.values.contains { $0.options.qos == 2 } }
+    var subscribesExactlyOnce: Bool { self.subscriptions.contains { $0.value.options.qos == 2 } }
 }

@@ -12,12 +12,23 @@ final class SessionShardMap: Sendable {
         var token: UInt64
     }
 
+    /// The location is stored in two fields, so that the shard and the flag share a word.
     private struct Entry {
-        var location: Location
         /// The user that the session belongs to; nil for an anonymous client.
         var userName: UserName?
+        private var token: UInt64
+        private var shard: UInt32
         /// The session is being claimed from other nodes.
-        var isClaiming = false
+        var isClaiming: Bool
+
+        init(location: Location, userName: UserName?, isClaiming: Bool) {
+            self.userName = userName
+            self.token = location.token
+            self.shard = UInt32(location.shard)
+            self.isClaiming = isClaiming
+        }
+
+        var location: Location { Location(shard: Int(self.shard), token: self.token) }
     }
 
     private struct State {
@@ -101,7 +112,7 @@ final class SessionShardMap: Sendable {
             if let user = previous.userName, user != userName { return .otherUser }
             state.lastToken += 1
             let location = Location(shard: shard, token: state.lastToken)
-            state.entries[clientID]?.location = location
+            state.entries[clientID] = Entry(location: location, userName: previous.userName, isClaiming: false)
             return .taken(location: location, previous: previous.location)
         }
     }

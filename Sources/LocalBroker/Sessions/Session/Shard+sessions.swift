@@ -474,7 +474,7 @@ extension Shard {
         let due = min(session.endDue, session.willDue)
         guard due < .distantFuture else { return }
         self.schedule(
-            .session(session.clientID, token: session.location.token, disconnects: session.disconnects),
+            .session(token: session.location.token, disconnects: session.disconnects, slot: session.slot),
             at: session.timerReach.next(until: due, now: self.now)
         )
     }

@@ -274,7 +274,7 @@ struct CutoverTests {
     ) async throws -> NIOLoopBound<ArrivingSession> {
         let loop = broker.broker.linkLoop
         let published = Flag()
-        let subscriptions = filters.reduce(into: [FilterKey: HeldSubscription]()) {
+        let subscriptions = filters.reduce(into: HeldSubscriptions()) {
             $0[FilterKey(Array($1.key.utf8))] = HeldSubscription(
                 options: SubscriptionOptions(qos: $1.value),
                 identifier: 0

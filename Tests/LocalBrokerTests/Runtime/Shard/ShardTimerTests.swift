@@ -19,7 +19,8 @@ struct ShardTimerTests {
                     else { continue }
                     let session = shard.makeSession(clientID, location: location, phase: .present)
                     session.endDue = shard.now
-                    time = shard.schedule(.session(clientID, token: location.token, disconnects: 0), at: shard.now)
+                    let timer = Shard.Timer.session(token: location.token, disconnects: 0, slot: session.slot)
+                    time = shard.schedule(timer, at: shard.now)
                 }
                 shard.onTimers(at: time)
                 return shard.statistics.sessionsExpired

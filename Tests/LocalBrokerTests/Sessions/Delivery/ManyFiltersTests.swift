@@ -17,7 +17,7 @@ struct ManyFiltersTests {
     private func inputs(filters: [String], readsAll: Bool) -> PressuredSubscriptions.Inputs {
         let held = HeldSubscription(options: Self.options, identifier: 0)
         return PressuredSubscriptions.Inputs(
-            subscriptions: Dictionary(uniqueKeysWithValues: filters.map { (FilterKey(Array($0.utf8)), held) }),
+            subscriptions: filters.reduce(into: HeldSubscriptions()) { $0[FilterKey(Array($1.utf8))] = held },
             condition: .slow,
             isConnected: true,
             readsAll: readsAll

@@ -18,7 +18,7 @@ struct SessionMemoryTests {
         return Set(fields.filter { ($0.value as? any Allocating)?.isAllocated == true }.compactMap(\.label))
     }
 
-    @Test("a session object takes at most 808 bytes")
+    @Test("a session object takes at most 792 bytes")
     func instanceSize() {
         func end<Field>(of _: Field.Type, after offset: Int) -> Int {
             let alignment = MemoryLayout<Field>.alignment
@@ -31,7 +31,40 @@ struct SessionMemoryTests {
             size = end(of: fieldType, after: size)
         }
         #expect(size > MemoryLayout<SessionState>.size)
-        #expect(size <= 808)
+        #expect(size <= 792)
+    }
+
+    @Test("the timer of an offline session takes at most 24 bytes")
+    func timerSize() {
+        #expect(MemoryLayout<Shard.Timer>.stride <= 24)
+    }
+
+    @Test("a session's subscriptions match a dictionary after each of a random sequence of changes")
+    func subscriptions() {
+        var random = SplitMix64(seed: 1)
+        let filters = (0..<3).map { FilterKey([97 + $0]) }
+        var subscriptions = HeldSubscriptions()
+        var expected: [FilterKey: HeldSubscription] = [:]
+        for _ in 0..<1_000 {
+            let (before, expectedBefore) = (subscriptions, expected)
+            let filter = filters[Int.random(in: filters.indices, using: &random)]
+            let held = HeldSubscription(options: .init(rawValue: 1), identifier: .random(in: 0...1, using: &random))
+            let isAdded = Bool.random(using: &random)
+            let previous =
+                isAdded ? subscriptions.updateValue(held, forKey: filter) : subscriptions.removeValue(forKey: filter)
+            expected[filter] = isAdded ? held : nil
+            #expect(previous == expectedBefore[filter])
+            #expect(filters.map { subscriptions[$0] } == filters.map { expected[$0] })
+            #expect(subscriptions.count == expected.count && subscriptions.isEmpty == expected.isEmpty)
+            #expect(Dictionary(uniqueKeysWithValues: subscriptions.map { ($0.key, $0.value) }) == expected)
+            var iterated: [FilterKey] = []
+            for (key, _) in subscriptions { iterated.append(key) }
+            #expect(iterated == subscriptions.indices.map { subscriptions[$0].key })
+            #expect((subscriptions == before) == (expected == expectedBefore))
+            var rebuilt = HeldSubscriptions()
+            for (key, value) in expected { rebuilt[key] = value }
+            #expect(rebuilt == subscriptions && subscriptions == rebuilt)
+        }
     }
 
     @Test("a session allocates its occasional fields when one is set, and frees them when the last one is reset")
@@ -43,6 +76,8 @@ struct SessionMemoryTests {
             ({ $0.drops = RecentDrops() }, { $0.drops = nil }),
             ({ $0.state.suspendedShares.insert(FilterKey([97])) }, { $0.state.suspendedShares.removeAll() }),
             ({ _ = $0.state.owedReleases.insert(7) }, { _ = $0.state.owedReleases.remove(7) }),
+            ({ _ = $0.state.carriedIdentifiers.insert(7) }, { _ = $0.state.carriedIdentifiers.remove(7) }),
+            ({ $0.replicaAwaitedUntil = .distantFuture }, { $0.replicaAwaitedUntil = .distantPast }),
             ({ $0.state.importMark = 1 }, { $0.state.importMark = 0 }),
             ({ $0.state.mergeEpoch = 1 }, { $0.state.mergeEpoch = 0 }),
             ({ $0.state.ledger = SessionLedger() }, { $0.state.ledger = nil }),
