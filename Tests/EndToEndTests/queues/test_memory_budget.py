@@ -93,7 +93,7 @@ def test_a_pair_with_more_than_the_default_limits_keeps_everything_through_a_rol
             flags = ["--data", str(tmp_path / name), "--drain-time", "60"]
             nodes.append(cluster.node(name, join=nodes[:1], flags=flags))
     wait_for_copies(nodes)
-    # With the lowest mark, the limits are about 1,800 sessions and 350 KB of retained messages. Each node's own
+    # With the lowest mark, the limits are about 1,100 sessions and 350 KB of retained messages. Each node's own
     # sessions are below that limit, but those of the pair are above it.
     for number in range(2000):
         with Flow(nodes[number % 2], f"device{number}") as flow:

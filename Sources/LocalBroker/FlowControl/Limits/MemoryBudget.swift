@@ -18,7 +18,8 @@
 ///
 /// Sessions and retained messages have separate parts, so that a program that fills one does not affect the other.
 /// Every node has all retained messages, so a failover adds none. It does add sessions, so a node counts those that it
-/// would adopt together with its own.
+/// would adopt together with its own. While they are being adopted, the promoted replica takes half as much memory
+/// again. That fits between the stored data and the mark, but the governor may refuse clients until it is freed.
 ///
 /// The budget limits only what clients add: a further session ends with its connection, and a retained message for a
 /// further topic is refused. It never applies to loading, replication, migration or adoption, so data that exceeds it
@@ -29,8 +30,9 @@
 struct MemoryBudget: Sendable {
     /// The resident memory of a node without clients or data, most of which is its code.
     private static let emptyNodeBytes: Int = 52 << 20
-    /// The memory of an offline session with one subscription.
-    private static let sessionBytes: Int = 1536
+    /// The resident memory of an adopted offline session with one subscription. It includes the gaps that the failover
+    /// has left in the heap, and so exceeds that of a session that was created here.
+    private static let sessionBytes: Int = 2560
     /// On a small host, sessions get more than half of the memory for stored data, until this many fit.
     private static let preferredSessionCount: Int = 60_000
     /// The default of `BrokerConfiguration.maximumSessions`.

@@ -30,11 +30,23 @@ struct MemoryBudgetTests {
         let budget = Self.budget(mebibytes: mebibytes)
         let retained = Self.retainedLimits(of: budget)
         let (sessions, count, bytes) = (budget.sessionCount, retained.clientCountMax, retained.clientBytesMax)
-        let stored: Int = (52 << 20) + sessions * 1536 + count * 150 + bytes
+        let stored: Int = (52 << 20) + sessions * 2560 + count * 150 + bytes
         let replay = try #require(budget.replayBytes(sessions: sessions, retainedCount: count, retainedBytes: bytes))
         let connections: Int = budget.markBytes / 20
         #expect(stored + connections <= budget.markBytes / 8 * 7)
         #expect(stored + connections + replay + budget.receiveBytes + budget.redirectionBytes <= budget.markBytes)
+    }
+
+    @Test(
+        "a node with a full retained store stays below the memory high-water mark while it adopts all allowed sessions",
+        arguments: [128, 256, 384, 512, 1024, 2048, 4096, 65536]
+    )
+    func failover(mebibytes: Int) {
+        let budget = Self.budget(mebibytes: mebibytes)
+        let retained = Self.retainedLimits(of: budget)
+        // The resident memory per session at the peak of a failover, in the survivor and its promoted replica.
+        let sessions: Int = budget.sessionCount * 3840
+        #expect((52 << 20) + sessions + retained.clientCountMax * 150 + retained.clientBytesMax <= budget.markBytes)
     }
 
     @Test(
@@ -63,7 +75,7 @@ struct MemoryBudgetTests {
         #expect(configured == RetainedLimits(countMax: 500_000, bytesMax: 1 << 29))
         let onlyCount = Self.budget(mebibytes: 256).retainedLimits(count: 200_000, bytes: RetainedLimits().bytesMax)
         #expect(onlyCount.clientCountMax == 200_000 && onlyCount.clientBytesMax > 200_000 * 300)
-        for budget in [MemoryBudget(markBytes: 0), Self.budget(mebibytes: 8192)] {
+        for budget in [MemoryBudget(markBytes: 0), Self.budget(mebibytes: 16384)] {
             #expect(Self.retainedLimits(of: budget) == RetainedLimits())
             #expect(budget.sessionCount >= BrokerConfiguration().maximumSessions)
         }
