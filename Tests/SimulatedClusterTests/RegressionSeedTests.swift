@@ -16,6 +16,8 @@ struct RegressionSeedTests {
             (.all, 466_654_692),
             // The outbox still waited for a member that had returned and then left.
             (.outages, 182_951_269),
+            // A promoted replica deleted a delayed will before the adopting node had stored it.
+            (.all, 86),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
         ] as [(ClusterSimulation.FaultProfile, UInt64)]

@@ -280,6 +280,9 @@ extension ClusterSimulation {
         /// An old replica publishes a will whose subscriber is only on the failed node's disk.
         /// Rule: A will reaches a session that its old replica lacked.
         case willFromOldReplica
+        /// A replica node is killed while it adopts a session with a delayed will.
+        /// Rule: A delayed will stays stored at the source until its session has migrated.
+        case willDuringAdoption
         /// QoS 2 jobs are sent to a promoted replica that completes its failover behind a partition.
         /// Rule: Jobs reach a member that was adopted, but not yet replicated, when a partition began.
         case jobsForFinishedPromotion

@@ -71,6 +71,7 @@ extension ClusterSimulation {
         case .returnToFailingDisk: self.returnToFailingDisk(roles)
         case .powerLossAfterConnAck: self.losePowerAfterConnAck(roles)
         case .willOnUnconfirmedLink: self.losePowerWithUnconfirmedWill(roles)
+        case .willDuringAdoption: self.dieWhileAdoptingWill(roles)
         case .willFromOldReplica: self.publishWillFromOldReplica(roles)
         case .jobsForFinishedPromotion: self.sendJobsToUnreachablePromotion(roles)
         case .deathAfterResumption: self.dieAfterResumption(roles)

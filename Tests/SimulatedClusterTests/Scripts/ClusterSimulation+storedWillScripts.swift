@@ -45,6 +45,31 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    func dieWhileAdoptingWill(_ roles: Roles) {
+        let device = self.addWatchedDevice(roles)
+        device.willDelaySeconds = 10
+        self.move(device, to: roles.primary)
+        self.runUntilViolation(milliseconds: 1_500)
+        self.end(roles.primary, notifiesPeers: true)
+        self.wait("the adoption begins", stepMilliseconds: 0.02) {
+            self.living.contains { $0.process?.session(of: device.clientID) != nil }
+        }
+        // The migration waits for the third node's marker.
+        self.membership.ignoresPartitions = true
+        self.network.partition(roles.third.site, roles.replicaNode.site)
+        self.runUntilViolation(milliseconds: 200)
+        self.end(roles.replicaNode, notifiesPeers: true)
+        self.healPartition()
+        self.startAndWait(roles.replicaNode)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.startAndWait(roles.primary)
+        self.waitForRecovery()
+        self.runUntilViolation(milliseconds: 12_000)
+        if self.latestWill(of: device).map({ self.ledger.received(by: 0).contains($0) }) != true {
+            self.reportViolation("the subscriber has not received the will of \(device.name)")
+        }
+    }
+
     private func addWatchedDevice(_ roles: Roles) -> VirtualClient {
         self.ledger.owedByAllNodes = [self.join(roles.third, subscribing: ["\(Self.willTopic)#"]).index]
         self.runUntilViolation(milliseconds: 1_500)

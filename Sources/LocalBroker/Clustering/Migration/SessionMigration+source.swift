@@ -62,14 +62,15 @@ extension SessionMigration {
             mailbox.post(
                 .command { shard in
                     let (session, done) = bound.value
-                    shard.migration.onFenced(session, state, done)
+                    shard.migration.onFenced(session, state, isTransfer: isTransfer, done)
                 }
             )
         }
         self.shard.shared.mailboxes[previous.shard].post(.command { $0.transferSession(shardTransfer) })
     }
 
-    private func onFenced(_ session: Session, _ state: SessionState?, _ done: (FenceOutcome) -> Void) {
+    private func onFenced(_ session: Session, _ state: SessionState?, isTransfer: Bool, _ done: (FenceOutcome) -> Void)
+    {
         guard let state else {
             session.phase = .departing
             self.shard.shared.directory.release(session.clientID, location: session.location)
@@ -77,7 +78,7 @@ extension SessionMigration {
             self.shard.retire(session, []) { self.shard.forget($0) }
             return done(.none)
         }
-        self.adopt(state, into: session)
+        self.adopt(state, into: session, keepsStoredWill: isTransfer)
         self.shard.setOfflineInGroups(session, true)
         self.shard.storeEarly(session)
         self.shard.onArrivalStored(session)
@@ -134,6 +135,7 @@ extension SessionMigration {
         cutover.earlyResidual = SessionQueue()
         cutover.residualQueue?.onLeaving(session)
         self.forgetStoredOutsideQueue(session, cutover)
+        self.shard.forgetWill(of: session)
         self.shard.forgetStored(session, hasEnded: false)
         self.shard.shared.directory.release(session.clientID, location: session.location)
         if keepsRoutes { self.shard.sessions.hide(session) }

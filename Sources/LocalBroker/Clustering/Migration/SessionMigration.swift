@@ -12,10 +12,16 @@ struct SessionMigration {
 
     /// Gives a session its state from another shard or node. Messages that were queued here in the meantime follow the
     /// messages of that state.
-    func adopt(_ state: SessionState, into session: Session) {
+    ///
+    /// - Parameter keepsStoredWill: false if a client is connecting, which withdraws the session's delayed will.
+    func adopt(_ state: SessionState, into session: Session, keepsStoredWill: Bool = false) {
         let early: SessionQueue = session.state.queue
         let epoch: UInt64 = session.state.epoch
         session.state = state
+        if let record: WillStore.Record = state.offlineDeadlines?.storedWill {
+            session.storedWill = record
+            if !keepsStoredWill { self.shard.forgetWill(of: session) }
+        }
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
         self.shard.noteBridgeTransfer(of: session, isPending: false)
         session.mayBeReplaying = true
@@ -27,11 +33,15 @@ struct SessionMigration {
 
     // MARK: Offline sessions
 
+    /// The deadlines of a session that is leaving its slot. They take over the row of its delayed will, which must stay
+    /// stored for as long as the session is: if the process ends during the migration, no other node may have the will.
     func offlineDeadlines(of session: Session) -> OfflineDeadlines {
-        OfflineDeadlines(
+        let will: StoredWill? = self.shard.wills.migratingWill(of: session)
+        return OfflineDeadlines(
             endsAt: session.endDue == .distantFuture ? nil : self.time(of: session.endDue),
-            will: self.shard.wills.migratingWill(of: session),
-            willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue)
+            will: will,
+            willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue),
+            storedWill: will == nil ? nil : exchange(&session.storedWill, with: WillStore.Record())
         )
     }
 
