@@ -231,6 +231,8 @@ def test_every_field_is_documented_and_every_documented_field_is_there(cluster, 
     missing |= {"node.certificate_expiry"}
     # Its disk works.
     missing |= {"storage.error"}
+    # It refuses no clients.
+    missing |= {"node.shortage"}
     # It has no virtual address, and is not stopping.
     address_fields = ("address", "holders", "unreported", "keepalived_running", "interface_up")
     missing |= {"node.leaving", *(f"virtual_address.{field}" for field in address_fields)}
