@@ -110,7 +110,8 @@ final class PageSink {
                 } else {
                     reply.states[0] = queue.complete(reply.states[0])
                 }
-                // Nothing may be acknowledged for the session until its row is written too.
+                // Nothing may be acknowledged for the session until its row is written too. Holding the journal also
+                // puts the deletion of the staged will in one submission with the will that replaces it.
                 if self.shard.shared.storage != nil { self.shard.journal.arriving.insert(self.session.slot) }
                 self.session.sink = nil
                 body(reply, queue.identities ?? NumberRuns())
