@@ -1,8 +1,6 @@
 """Clients that remember what a broker has promised them, through its crashes, and see whether it was kept."""
 
-import contextlib
 import random
-import socket
 from dataclasses import dataclass
 
 from support.dunlin import PATIENCE
@@ -76,19 +74,6 @@ class Flow:
 
     def send(self, data):
         self._socket.sendall(data)
-
-    def stop_sending(self) -> None:
-        """Closes only this direction of the connection, if it is still open."""
-        with contextlib.suppress(OSError):
-            self._socket.shutdown(socket.SHUT_WR)
-
-    def discard_rest(self) -> None:
-        """Ends the connection, and reads the remaining packets without responding until the node has closed it too."""
-        self.stop_sending()
-        with contextlib.suppress(ConnectionError):
-            while True:
-                kind, _ = self.packet_within(PATIENCE)
-                assert kind is not None, "the node does not close a connection that its client has ended"
 
     def packet_within(self, seconds):
         """The next packet; (None, b"") if none comes so soon."""

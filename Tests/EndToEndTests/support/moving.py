@@ -78,30 +78,22 @@ class Traveller(Actor):
                 if flow is None:
                     self.world.is_over.wait(0.02)
                     continue
-                sockets.callback(self._close, flow)
+                sockets.enter_context(flow)
                 leaves = time.monotonic() + self._stay * self.random.uniform(0.3, 1.7) if self._stay else float("inf")
                 try:
                     self.visit(flow, leaves)
                 except (ConnectionError, BrokenPipeError) as end:
                     self._on_end(end)
                     sockets.close()
-                self._leave(flow)
+                self._leave(flow, sockets)
 
-    def _leave(self, flow):
+    def _leave(self, flow, sockets):
         how = self.random.choice(["goodbye", "gone", "still open"])
         with contextlib.suppress(OSError):
             if how == "goodbye":
                 flow.send(packet(DISCONNECT))
         if how != "still open":
-            self._hang_up(flow)
-
-    def _hang_up(self, flow: Flow) -> None:
-        """Ends a connection without waiting for the node."""
-        flow.close()
-
-    def _close(self, flow: Flow) -> None:
-        """Closes a connection before any packet after the next connection's CONNACK is read."""
-        flow.close()
+            sockets.close()
 
     def _arrive(self, flow):
         """Asks for an answer that comes when the session is stored here."""
@@ -303,18 +295,6 @@ class Subscriber(Traveller):
     def on_new_session(self):
         self._unreleased.clear()
         self._is_subscribed = False
-
-    def _hang_up(self, flow: Flow) -> None:
-        flow.stop_sending()
-
-    def _close(self, flow: Flow) -> None:
-        """Reads the connection to its end, because `Releases` must see every PUBLISH that a node has sent.
-
-        A merge of two sessions sends PUBREL for an unacknowledged message that the other session has delivered, and
-        cannot know whether the client has read it. The messages are discarded, so the cluster must still deliver them.
-        """
-        with flow:
-            flow.discard_rest()
 
     def begin(self):
         """Is subscribed when this returns."""
