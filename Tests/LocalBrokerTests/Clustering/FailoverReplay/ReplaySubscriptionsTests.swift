@@ -34,11 +34,15 @@ struct ReplaySubscriptionsTests {
 
     @Test(
         "the failover replay's subscription index finds the same filters for a topic as testing each filter in turn",
-        arguments: ["a", "a/", "/", "a/b", "a/b/c", "$x/b", "1/2/3/4/5/6/7/8", "1/2/3/4/5/6/7/8/9/10"]
+        arguments: [
+            "a", "a/", "/", "a/b", "a/b/c", "$x/b", "1/2/3/4/5/6/7/8", "1/2/3/4/5/6/7/8/", "1/2/3/4/5/6/7/8/9",
+            "1/2/3/4/5/6/7/8/9/10", "1/2/3/4/5/6/7/8/9/11", "1/2/3/4/5/6/7/8/9/10/11",
+        ]
     )
     func index(topic: String) {
         let filters = [
             "#", "+", "a/#", "a/+", "+/+", "/", "a/+/c", "$x/#", "1/2/3/4/5/6/7/8/#", "1/+/3/4/5/6/7/8/+/10",
+            "1/2/3/4/5/6/7/8/", "1/2/3/4/5/6/7/8/9", "1/+/3/4/5/6/7/8/9/10", "1/2/3/4/5/6/7/8/9/#",
         ]
         let expected = filters.filter { filter in
             Array(topic.utf8).withUnsafeBytes { topic in
