@@ -106,7 +106,8 @@ final class ReplayService: Sendable {
             let shift = now.lead(over: update.now)
             self.changeTickets { tickets in
                 tickets.note(update.uses ?? [:], now: now)
-                if update.isFirst { tickets.removeOpen { $0 == update.process } }
+                guard tickets.beginUpdate(from: update.process, sentAt: update.now, isFirst: update.isFirst, now: now)
+                else { return }
                 for subscriber in update.changed { tickets.addReported(subscriber, shift: shift, now: now) }
                 for key in update.closed { tickets.onClosed(key, now: now) }
             }
@@ -124,7 +125,9 @@ final class ReplayService: Sendable {
             let (clients, earliest) = (
                 Array(lookup.clients.prefix(Self.candidatesMax)), now.shifted(by: -replay.milliseconds)
             )
-            let subscribers = replay.withTickets { $0.candidates(for: clients, failures: failures, earliest: earliest) }
+            let subscribers = replay.withTickets {
+                $0.candidates(for: clients, failures: failures, earliest: earliest, now: now)
+            }
             return ReplayLookup.Response(now: now, subscribers: subscribers)
         }
         router.add(ReplayConfirmation.self) { _ in

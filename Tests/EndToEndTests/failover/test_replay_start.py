@@ -77,6 +77,19 @@ def test_a_client_without_an_id_does_not_get_the_replay_of_a_similar_client_that
         assert payloads(door, c) == (["close"] if returns_after == "a second failover" else [])
 
 
+@pytest.mark.full
+def test_a_client_without_an_id_gets_no_replay_of_the_messages_that_its_half_open_connection_received(cluster):
+    a, b, c = start(cluster, 3)
+    with subscriber(a, ""), subscriber(b, "") as abandoned:
+        uptime = status(b)["node"]["uptime_seconds"]
+        until(lambda: status(b)["node"]["uptime_seconds"] > uptime + 5, "the connection is five seconds old")
+        assert a.terminate() == 0
+        put(b, "plant/door", "open")
+        assert payloads(abandoned, b) == ["open"]
+        with subscriber(b, "") as same_node, subscriber(c, "") as other_node:
+            assert payloads(same_node, b) == payloads(other_node, c) == []
+
+
 @pytest.mark.parametrize("qos", [0, 1])
 def test_a_slow_subscriber_gets_the_messages_that_were_still_in_its_stopped_nodes_buffers(cluster, qos):
     a, b = start(cluster, 2)

@@ -6,6 +6,7 @@ extension Connection {
     func announce(_ subscriptions: [ReplayRound.Subscription], _ progress: ReplayProgress, of session: Session) {
         let before = progress.position.hasSubscribed ? progress.subscriber : nil
         progress.position.onSubscribed(now: self.shard.nowMilliseconds)
+        progress.subscriber.subscribedAt = progress.position.subscribedAt
         if self.connect.isCleanStart || session.state.expirySeconds == 0 {
             let (user, host) = (
                 session.state.userName?.text ?? "", self.remoteAddress?.ipAddress?.replacing("::ffff:", with: "") ?? ""
@@ -17,7 +18,10 @@ extension Connection {
                 ReplaySubscriber.hash(user, host, kind, String(decoding: $0.filter, as: UTF8.self))
             }
         }
-        if progress.subscriber != before { progress.replay.onEvent(.changed(progress.subscriber)) }
+        let subscriber = progress.subscriber
+        guard subscriber != before, let time = subscriber.subscribedAt else { return }
+        progress.replay.withTickets { $0.onSubscribed(subscriber, at: time) }
+        progress.replay.onEvent(.changed(subscriber))
     }
 
     /// Records the offset of a message that is about to be appended to the send buffer.

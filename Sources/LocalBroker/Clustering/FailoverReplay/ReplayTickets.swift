@@ -6,13 +6,15 @@
 ///
 /// - It can use only a ticket of the latest interruption, and starts at the furthest position of all similar clients.
 /// - It cannot use the ticket of an interruption after which a similar connection has ended without a ticket.
+/// - It cannot use a ticket while a similar connection has been open for `returnMilliseconds` on a node that has not
+///   failed, because that may be its own half-open connection (`OpenSubscribers`).
 /// - When a connection ends, the unused tickets from before it began are *retired*, because its client could take one.
-/// - They are also retired `returnMilliseconds` after a match by alias, because that client may lose its connection
-///   without the node noticing. Until then, its next connection cannot be told from the return of a similar client.
+/// - They are also retired `returnMilliseconds` after a match by alias, because that client may reconnect to a node
+///   that does not know of its connection.
 /// - A ticket that arrives only after such a connection has ended, as after a network partition, is retired at once.
 ///
-/// A client that abandons a connection without its node noticing can still take the ticket of a similar client. Only
-/// refusing all replays while any similar connection is open would prevent that.
+/// A client that abandons a connection within `returnMilliseconds` can still take the ticket of a similar client. The
+/// nodes see the same as when two similar clients return in turn, so preventing it would leave a replay to only one.
 ///
 /// Retired tickets count as used, and the nodes exchange all uses. On a new link, they also exchange the tickets of
 /// other processes, because the peer may be the only node that knows of a client's return.
@@ -40,6 +42,9 @@ package struct ReplayTickets: Sendable {
     private var subscribers: [Key: ReplaySubscriber] = [:]
     private var identities: [UInt64: [Key]] = [:]
     private var aliases: [UInt64: SimilarSubscribers] = [:]
+    private var open: OpenSubscribers = OpenSubscribers()
+    /// When each peer sent its latest whole list, on its own clock, and when the list arrived.
+    private var listTimes: [ReplaySubscriber.Process: (sent: UInt64, arrived: UInt64)] = [:]
     private var uses: [Key: (use: Use, time: UInt64)] = [:]
     private var unreportedUses: [Key: Use] = [:]
     /// For each identity and alias, the time before which its tickets are retired.
@@ -107,6 +112,7 @@ package struct ReplayTickets: Sendable {
         if let known = self.subscribers[key], known.ticket != nil || subscriber.ticket?.failed != nil { return }
         self.remove(key)
         var subscriber = subscriber
+        subscriber.subscribedAt = subscriber.subscribedAt?.shifted(by: shift)
         if let ticket = subscriber.ticket {
             let time = ticket.time.shifted(by: shift)
             subscriber.ticket?.time = time
@@ -140,11 +146,37 @@ package struct ReplayTickets: Sendable {
         }
         let reportTime = self.reportTimes[subscriber.key] ?? now
         self.add(subscriber, shift: shift)
-        if self.subscribers[subscriber.key]?.isOpen == true { self.reportTimes[subscriber.key] = reportTime }
+        guard self.subscribers[subscriber.key]?.isOpen == true else { return self.open.remove(subscriber.key) }
+        self.reportTimes[subscriber.key] = reportTime
+        if subscriber.isOpen { self.onSubscribed(subscriber, at: subscriber.subscribedAt?.shifted(by: shift) ?? now) }
+    }
+
+    /// Records an open connection. A client that has returned under its ID is left out, as it takes only its own tickets.
+    mutating func onSubscribed(_ subscriber: ReplaySubscriber, at time: UInt64) {
+        guard self.identities[subscriber.identity]?.contains(where: { $0 != subscriber.key }) != true else { return }
+        self.open.insert(subscriber, since: time)
+    }
+
+    /// Prepares for a peer's update. The first update of a whole list replaces the peer's open connections.
+    ///
+    /// - Returns: false if a later list has overtaken the update, which must then be ignored. A starting node handles
+    ///   an update that has timed out at the same time as the list that replaces it.
+    package mutating func beginUpdate(
+        from process: ReplaySubscriber.Process,
+        sentAt time: UInt64,
+        isFirst: Bool,
+        now: UInt64
+    ) -> Bool {
+        guard time >= self.listTimes[process]?.sent ?? 0 else { return false }
+        guard isFirst else { return true }
+        self.listTimes[process] = (time, now)
+        self.removeOpen { $0 == process }
+        return true
     }
 
     /// Removes a peer's connection that has ended without a ticket.
     package mutating func onClosed(_ key: Key, now: UInt64) {
+        self.open.remove(key)
         guard let subscriber = self.subscribers[key], let time = self.reportTimes[key] else { return self.remove(key) }
         self.remove(key)
         self.onEnded(subscriber, subscribedAt: time, now: now)
@@ -170,12 +202,14 @@ package struct ReplayTickets: Sendable {
 
     package mutating func removeOpen(where isObsolete: (ReplaySubscriber.Process) -> Bool) {
         for (key, subscriber) in self.subscribers where subscriber.ticket == nil && isObsolete(key.process) {
+            self.open.remove(key)
             self.remove(key)
         }
     }
 
     /// Records the end of a connection, with its ticket if it was interrupted.
     mutating func onEnded(_ subscriber: ReplaySubscriber, subscribedAt: UInt64, now: UInt64) {
+        self.open.remove(subscriber.key)
         let own = self.identities[subscriber.identity] ?? []
         self.use(own.filter { self.hasEnded($0, by: subscribedAt) }, .byOwner, now: now)
         self.noteReturn(of: subscriber.identity, at: subscribedAt)
@@ -222,6 +256,7 @@ package struct ReplayTickets: Sendable {
         for (key, subscriber) in self.subscribers where subscriber.ticket?.time ?? .max < limit { self.remove(key) }
         self.uses = self.uses.filter { $0.value.time >= limit }
         self.returnTimes = self.returnTimes.filter { $0.value >= limit }
+        self.listTimes = self.listTimes.filter { $0.value.arrived >= limit }
         self.confirmations = self.confirmations.filter { $0.value >= limit }
     }
 
@@ -251,16 +286,19 @@ package struct ReplayTickets: Sendable {
     /// The interrupted connections that the clients would continue, at most one for each.
     ///
     /// - Parameter earliest: a connection that ended before this time counts only if it had the same client ID.
-    package func candidates(for clients: [ReplaySubscriber], failures: Failures, earliest: UInt64) -> [ReplaySubscriber]
-    {
+    package func candidates(
+        for clients: [ReplaySubscriber],
+        failures: Failures,
+        earliest: UInt64,
+        now: UInt64
+    ) -> [ReplaySubscriber] {
         var taken: Set<Key> = []
         return clients.compactMap { client in
             guard self.identities[client.identity] == nil else {
                 return self.ownTickets(of: client, failures: failures).last
             }
-            guard let match = self.matchByAlias(client, failures: failures, earliest: earliest, excluding: taken),
-                var subscriber = self.interrupted(match.key, failures: failures)
-            else { return nil }
+            let match = self.matchByAlias(client, failures: failures, earliest: earliest, now: now, excluding: taken)
+            guard let match, var subscriber = self.interrupted(match.key, failures: failures) else { return nil }
             taken.insert(match.key)
             // The asking node may not know the latest interruption, so it must not get the position of an earlier one.
             if subscriber.ticket?.time ?? 0 < match.ticket.since { subscriber.ticket = match.ticket }
@@ -282,7 +320,11 @@ package struct ReplayTickets: Sendable {
             self.use(own.map(\.key), .byOwner, now: now)
             return own.last?.ticket.map { ($0, Dictionary(uniqueKeysWithValues: own.map { ($0.key, Use.byOwner) })) }
         }
-        guard let match = self.matchByAlias(client, failures: failures, earliest: earliest) else { return nil }
+        // The time that the request has waited does not count, or the client's own connection could cost it the ticket.
+        let time = client.subscribedAt ?? now
+        guard let match = self.matchByAlias(client, failures: failures, earliest: earliest, now: time) else {
+            return nil
+        }
         let latest = match.key.process
         for alias in client.aliases {
             // Retire the earlier interruptions, because a node that restarts may never learn of the latest.
@@ -305,6 +347,7 @@ package struct ReplayTickets: Sendable {
         _ client: ReplaySubscriber,
         failures: Failures,
         earliest: UInt64,
+        now: UInt64,
         excluding taken: Set<Key> = []
     ) -> (ticket: ReplayTicket, key: Key)? {
         let groups = client.aliases.compactMap { self.aliases[$0] }
@@ -315,6 +358,9 @@ package struct ReplayTickets: Sendable {
         guard let (ticket, process) = latest, ticket.time >= max(earliest, self.horizon),
             !groups.contains(where: { $0.isOutdated(ticket) })
         else { return nil }
+        for alias in client.aliases where self.aliases[alias] != nil {
+            if self.open.hasSurvivor(alias, of: process, at: ticket.time, failures: failures, now: now) { return nil }
+        }
         for group in groups {
             if let key = group.unused(of: process, hasFailed: failures[process] != nil, excluding: taken) {
                 return (ticket, key)

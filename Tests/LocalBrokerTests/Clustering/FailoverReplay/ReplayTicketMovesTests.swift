@@ -28,6 +28,8 @@ private struct MovingSite {
     private var random: SplitMix64
     private var nodes: [Node] = ["a", "b", "c"].map { Node(process: Process(name: $0, epoch: 1)) }
     private var clients: [Client] = [nil, nil, nil, nil, 1, 2].map { Client(identity: $0) }
+    /// The connections that their clients have abandoned. They stay open until their node restarts.
+    private var halfOpen: [ReplaySubscriber] = []
     private var holder: Int = 0
     /// The node that has lost its network. It gets no clients until it is back.
     private var isolated: Int?
@@ -60,11 +62,13 @@ private struct MovingSite {
         }
     }
 
-    /// The client gives up on its connection, and its node does not notice.
+    /// The client gives up on its connection, and its node does not notice. A younger connection is kept, because the
+    /// client's next one could not be told from the return of a similar client.
     private mutating func abandonConnection(of client: Int) {
         guard self.clients[client].identity == nil, let connection = self.clients[client].connection,
             self.now >= connection.subscribedAt.shifted(by: ReplayTickets.returnMilliseconds)
         else { return }
+        self.halfOpen.append(connection.subscriber)
         self.clients[client].connection = nil
     }
 
@@ -112,7 +116,9 @@ private struct MovingSite {
     private mutating func link(_ node: Int) {
         for (from, to) in self.peers(of: node).flatMap({ [(node, $0), ($0, node)] }) {
             let (sender, now) = (self.nodes[from], self.now)
-            let open = self.clients.compactMap(\.connection).filter { $0.node == from }.map(\.subscriber)
+            let open = (self.clients.compactMap(\.connection?.subscriber) + self.halfOpen).filter {
+                $0.key.process == sender.process
+            }
             self.nodes[to].failures[sender.process] = nil
             self.nodes[to].tickets.note(sender.tickets.allUses, now: now)
             self.nodes[to].tickets.removeOpen { $0 == sender.process }
@@ -153,11 +159,17 @@ private struct MovingSite {
     private mutating func connect(_ client: Int) {
         let (node, now, earliest) = (self.holder, self.now, self.now - 60_000)
         let key = ReplaySubscriber.Key(process: self.nodes[node].process, connection: now)
-        let subscriber = ReplaySubscriber(key: key, identity: self.clients[client].identity ?? now, aliases: [70])
+        let identity = self.clients[client].identity ?? now
+        let subscriber = ReplaySubscriber(key: key, identity: identity, aliases: [70], subscribedAt: now)
+        self.nodes[node].tickets.onSubscribed(subscriber, at: now)
         for peer in self.peers(of: node).map({ self.nodes[$0] }) {
-            for found in peer.tickets.candidates(for: [subscriber], failures: peer.failures, earliest: earliest) {
-                self.nodes[node].tickets.addReported(found, shift: 0, now: now)
-            }
+            let found = peer.tickets.candidates(
+                for: [subscriber],
+                failures: peer.failures,
+                earliest: earliest,
+                now: now
+            )
+            for candidate in found { self.nodes[node].tickets.addReported(candidate, shift: 0, now: now) }
         }
         let failures = self.nodes[node].failures
         let taken = self.nodes[node].tickets.take(for: subscriber, failures: failures, earliest: earliest, now: now)
@@ -189,9 +201,11 @@ struct ReplayTicketMovesTests {
         #expect(site.replayCount > 50)
     }
 
+    /// With the higher seeds, a node fails that has only a half-open connection, and then a client of another node
+    /// abandons its connection.
     @Test(
         "failover replay sends no duplicates to a client that reconnects after a half-open connection",
-        arguments: UInt64(1)...10
+        arguments: Array(UInt64(1)...10) + [701, 877, 908, 927, 1_098, 2_144]
     )
     func halfOpenConnections(seed: UInt64) {
         var site = MovingSite(seed: seed, hasHalfOpenConnections: true)

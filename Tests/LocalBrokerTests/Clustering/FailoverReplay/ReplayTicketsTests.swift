@@ -20,7 +20,7 @@ struct ReplayTicketsTests {
     @Test("a subscriber gets a failover replay only after its node has failed, and only once")
     mutating func once() {
         self.tickets.add(self.subscriber(1))
-        #expect(self.tickets.candidates(for: [self.subscriber(1)], failures: [:], earliest: 0).isEmpty)
+        #expect(self.tickets.candidates(for: [self.subscriber(1)], failures: [:], earliest: 0, now: 9_000).isEmpty)
         let starts = [self.take(2), self.take(1), self.take(1)]
         #expect(starts == [nil, 4_900, nil])
     }
@@ -42,6 +42,65 @@ struct ReplayTicketsTests {
             return self.tickets.take(for: client, failures: [self.failed: 5_000], earliest: 0, now: now)?.ticket.since
         }
         #expect(starts == [4_900, nil, 4_900])
+    }
+
+    @Test(
+        "a failover replay requires the original client ID once a look-alike client has been connected for five seconds",
+        arguments: [("b", 4_000, nil), ("b", 4_001, 4_900), ("a", 1_000, 4_900)] as [(String, UInt64, UInt64?)]
+    )
+    mutating func survivor(node: String, time: UInt64, start: UInt64?) {
+        self.tickets.add(self.subscriber(1, aliases: [70]))
+        let key = ReplaySubscriber.Key(process: .init(name: node, epoch: 1), connection: 8)
+        let similar = ReplaySubscriber(key: key, identity: 8, aliases: [70], subscribedAt: time + 500)
+        self.tickets.addReported(similar, shift: -500, now: 8_000)
+        let starts = [3, 1].map { self.take($0, aliases: [70]) }
+        #expect(starts == [start, 4_900])
+    }
+
+    @Test(
+        "a look-alike connection that outlasts a switchover on the same node ends the failover replay after five seconds",
+        arguments: [(9_999, 3_000), (10_000, nil)] as [(UInt64, UInt64?)]
+    )
+    mutating func survivorOfSwitchover(now: UInt64, start: UInt64?) {
+        for identity: UInt64 in [1, 2] {
+            self.tickets.addReported(self.subscriber(identity, aliases: [70]), shift: 0, now: 1_000)
+        }
+        var stopped = self.subscriber(1, aliases: [70])
+        stopped.ticket = ReplayTicket(time: 5_000, since: 3_000)
+        self.tickets.addReported(stopped, shift: 0, now: 5_000)
+        let taken = self.tickets.take(for: self.subscriber(3, aliases: [70]), failures: [:], earliest: 0, now: now)
+        #expect(taken?.ticket.since == start)
+    }
+
+    @Test("a client that has returned under its own ID does not prevent the failover replay of a look-alike client")
+    mutating func returnedOwner() {
+        for identity: UInt64 in [1, 2] { self.tickets.add(self.subscriber(identity, aliases: [70])) }
+        let key = ReplaySubscriber.Key(process: .init(name: "b", epoch: 1), connection: 8)
+        self.tickets.onSubscribed(ReplaySubscriber(key: key, identity: 1, aliases: [70]), at: 1_000)
+        let start = self.take(3, aliases: [70])
+        #expect(start == 4_900)
+    }
+
+    @Test("a client whose request has waited for over five seconds still gets its failover replay")
+    mutating func delayedRequest() {
+        self.tickets.add(self.subscriber(1, aliases: [70]))
+        let key = ReplaySubscriber.Key(process: .init(name: "b", epoch: 1), connection: 8)
+        let client = ReplaySubscriber(key: key, identity: 8, aliases: [70], subscribedAt: 6_000)
+        self.tickets.onSubscribed(client, at: 6_000)
+        let taken = self.tickets.take(for: client, failures: [self.failed: 5_000], earliest: 0, now: 20_000)
+        #expect(taken?.ticket.since == 4_900)
+    }
+
+    @Test("a list of subscribers for failover replay is ignored if a later list has overtaken it")
+    mutating func overtakenList() {
+        let isFirstAccepted = self.tickets.beginUpdate(from: self.failed, sentAt: 2_000, isFirst: true, now: 3_000)
+        self.tickets.addReported(self.subscriber(1), shift: 0, now: 3_000)
+        let accepted = [(1_000, true), (1_000, false), (2_000, false)].map { (time: UInt64, isFirst: Bool) in
+            self.tickets.beginUpdate(from: self.failed, sentAt: time, isFirst: isFirst, now: 3_000)
+        }
+        let start = self.take(1)
+        #expect(isFirstAccepted && accepted == [false, false, true])
+        #expect(start == 4_900)
     }
 
     /// Ends a look-alike client's connection that began before the failure, without leaving a ticket.
