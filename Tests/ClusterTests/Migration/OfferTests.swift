@@ -223,6 +223,20 @@ struct OfferTests {
         #expect(core.onPeerAbsent("c", now: self.now).last == .offersOver)
     }
 
+    @Test("only the last node that has taken a client's session is reported, and only once")
+    func lastHolder() {
+        let (first, second) = (NodeID(name: "b", epoch: 1), NodeID(name: "c", epoch: 1))
+        var sessions = HandedOffSessions()
+        for client in ["moved", "stayed", "unknown"] { sessions.note(client, at: first) }
+        sessions.note("moved", at: second)
+        sessions.note("unknown", at: nil)
+        let clients: [String] = ["moved", "stayed", "unknown", "other"]
+        #expect(clients.map(sessions.contains) == [true, true, false, false])
+        let holders: [NodeID?] = clients.map { sessions.takeHolder(of: $0) }
+        #expect(holders == [second, first, nil, nil])
+        #expect(clients.filter(sessions.contains) == [])
+    }
+
     @Test("the timeout for session offers does not cancel a migration in progress")
     func inProgress() throws {
         var core = self.core(linked: ["b"])

@@ -41,8 +41,9 @@ package struct WillBarrierCore: Sendable {
     package private(set) var passed: UInt64 = 0
     private var round: Round?
     private var number: UInt64 = 0
-    /// Clients that have received their sessions, and whose wills have therefore arrived.
-    private var served: Set<String> = []
+    /// Clients that have received their sessions, and whose wills have therefore arrived. They are kept by hash, as in
+    /// `HandedOffSessions`.
+    private var served: Set<Int> = []
 
     package init() {}
 
@@ -50,11 +51,11 @@ package struct WillBarrierCore: Sendable {
     /// session and is migrating again. The round waits for that migration, so delaying the response would block both
     /// until the timeout.
     package func delays(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) -> Bool {
-        fenced != .none || claim.discards || !self.served.contains(claim.clientID)
+        fenced != .none || claim.discards || !self.served.contains(claim.clientID.hashValue)
     }
 
     package mutating func onResponded(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) {
-        if case .held = fenced { self.served.insert(claim.clientID) }
+        if case .held = fenced { self.served.insert(claim.clientID.hashValue) }
     }
 
     /// - Returns: whether the current round was waiting for this response.

@@ -1,4 +1,5 @@
 import DunlinClusterTypes
+import Support
 
 /// Records the last two nodes to which each client has connected.
 ///
@@ -74,6 +75,7 @@ package struct ClientLocationTable: Sendable {
     mutating func forget(_ clientID: String, upTo epoch: UInt64) {
         let key = Self.key(clientID)
         let entry = self.recent.removeValue(forKey: key) ?? self.older.removeValue(forKey: key)
+        self.recent.shrinkIfSparse()
         guard let entry, entry.epoch > epoch else { return }
         self.put(Entry(epoch: entry.epoch, last: entry.last), key)
     }

@@ -4,7 +4,7 @@ package import NIOCore
 extension MigrationCore {
     /// Whether the response to a claim for this client depends only on the broker.
     func isUninvolved(with clientID: String) -> Bool {
-        self.offers == nil && self.handedOff[clientID] == nil && !self.claims.contains(client: clientID)
+        self.offers == nil && !self.handedOff.contains(clientID) && !self.claims.contains(client: clientID)
             && !self.outgoing.contains(client: clientID) && !self.late.hasBypass(for: clientID)
             && !self.laggingPeerTracker.hasMigration(of: clientID)
     }

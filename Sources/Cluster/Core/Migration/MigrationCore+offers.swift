@@ -29,8 +29,8 @@ extension MigrationCore {
         let peers: [String]
         /// Sessions still to be offered, in reverse order.
         private var waiting: [OfferedSession]
-        /// The clients in `waiting` whose sessions have not been withdrawn.
-        private var unclaimed: Set<String>
+        /// The clients in `waiting` whose sessions have not been withdrawn, by hash as in `HandedOffSessions`.
+        private var unclaimed: Set<Int>
         /// Sessions that are offered and still here, by client.
         var open: [String: Offer] = [:]
         /// For each peer, the time before which none of the offers to that peer expires.
@@ -41,7 +41,7 @@ extension MigrationCore {
         init(_ sessions: [OfferedSession], to peers: Set<String>) {
             self.peers = peers.sorted()
             self.waiting = sessions.reversed()
-            self.unclaimed = Set(sessions.lazy.map(\.clientID))
+            self.unclaimed = Set(sessions.lazy.map(\.clientID.hashValue))
         }
 
         var nextDeadline: NIODeadline? { self.open.values.lazy.map(self.deadline).min() }
@@ -57,7 +57,7 @@ extension MigrationCore {
                 guard self.open.values.count(where: { !$0.isSent }) < Self.unsentMaxBesideClients else { return nil }
             }
             while let session = self.waiting.popLast() {
-                if self.unclaimed.remove(session.clientID) != nil { return session }
+                if self.unclaimed.remove(session.clientID.hashValue) != nil { return session }
             }
             return nil
         }
@@ -65,7 +65,7 @@ extension MigrationCore {
         /// Withdraws a session that its client has claimed or discarded. If the session were offered anyway, the peer
         /// would treat it as a second session.
         mutating func withdraw(_ client: String, now: NIODeadline) {
-            if self.unclaimed.remove(client) != nil { self.expectsClientsUntil = now + Self.clientInterval }
+            if self.unclaimed.remove(client.hashValue) != nil { self.expectsClientsUntil = now + Self.clientInterval }
         }
 
         /// Stops offering sessions. Those that have not been offered yet stay on this node.
@@ -95,7 +95,7 @@ extension MigrationCore {
             for (client, offer) in self.open.sorted(by: { $0.key < $1.key }) where offer.peer == peer {
                 self.open[client] = nil
                 self.waiting.append(offer.session)
-                self.unclaimed.insert(client)
+                self.unclaimed.insert(client.hashValue)
             }
         }
     }
@@ -141,7 +141,7 @@ extension MigrationCore {
     /// Tells a claimant which node has taken the session. That node's own announcement may arrive after this node's
     /// response.
     mutating func reportHolder(_ claim: MigrationMessage.Claim, to peer: String) -> [Action] {
-        guard let holder = self.handedOff.removeValue(forKey: claim.clientID), holder.name != peer else { return [] }
+        guard let holder = self.handedOff.takeHolder(of: claim.clientID), holder.name != peer else { return [] }
         return [.send(.handedOff(claim: claim.number, holder: holder), to: peer)]
     }
 

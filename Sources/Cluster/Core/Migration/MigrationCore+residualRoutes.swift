@@ -25,7 +25,7 @@ extension MigrationCore {
         }
         let clientID = outgoing.claim.clientID
         let wasOffered = self.offers?.open[clientID] != nil
-        if wasOffered { self.handedOff[clientID] = self.id(of: key.destination) }
+        if wasOffered { self.handedOff.note(clientID, at: self.id(of: key.destination)) }
         if self.offers != nil { self.lastOfferTakenAt = now }
         // Tell the nodes whose claims wait here where the session has gone, because they may never have asked the
         // destination. Do so at once, because this node may stop after its last offer, before it responds to them.

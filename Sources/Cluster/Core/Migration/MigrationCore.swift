@@ -233,8 +233,8 @@ package struct MigrationCore: Sendable {
     package var keepsResidualQueues: Bool = false
     /// The sessions that this node is offering to its peers; nil unless it is stopping.
     var offers: Offers?
-    /// The nodes that have taken offered sessions, by client. An entry lasts until the client's next claim.
-    var handedOff: [String: NodeID] = [:]
+    /// An entry lasts until the client's next claim.
+    var handedOff: HandedOffSessions = HandedOffSessions()
     /// When a peer last took a session while this node was offering its sessions.
     package internal(set) var lastOfferTakenAt: NIODeadline?
     var puller: PagePuller

@@ -14,9 +14,9 @@ struct RecentMigrations: Sendable {
     private var older: [NodeID: [String: OfferedSession]] = [:]
     /// By source and client, the sessions for which the source's replica may still have an unreachable peer's backlog.
     private var postponed: [String: [String: (migration: UInt64, session: OfferedSession)]] = [:]
-    /// The client IDs of all sessions that have recently migrated here. `forget` and `postpone` do not change these
-    /// sets.
-    private var arrived: (recent: Set<String>, older: Set<String>) = ([], [])
+    /// The hashes of the client IDs of all sessions that have recently migrated here. If two share one, a session may
+    /// be merged needlessly. `forget` and `postpone` do not change these sets.
+    private var arrived: (recent: Set<Int>, older: Set<Int>) = ([], [])
     private var since = NIODeadline.uptimeNanoseconds(0)
 
     mutating func note(_ session: OfferedSession, from source: NodeID, now: NIODeadline) {
@@ -27,12 +27,12 @@ struct RecentMigrations: Sendable {
             self.since = now
         }
         self.recent[source, default: [:]][session.clientID] = session
-        self.arrived.recent.insert(session.clientID)
+        self.arrived.recent.insert(session.clientID.hashValue)
     }
 
     /// Whether another node's disk or replica may still have the session as it was before it came here.
     func mayHaveStaleCopy(_ clientID: String) -> Bool {
-        self.arrived.recent.contains(clientID) || self.arrived.older.contains(clientID)
+        self.arrived.recent.contains(clientID.hashValue) || self.arrived.older.contains(clientID.hashValue)
     }
 
     /// The client has connected to `source` again, so the session is back there.

@@ -39,7 +39,7 @@ extension PromotionShell {
             do {
                 if failures > 0 { try await replica.reopen() }
                 let promotedReplica = try await factory.make(replica, willsHeldSeconds: held)
-                replica.discardFreedIdentifiers()
+                replica.discardSessionTables()
                 bound.eventLoop.execute { [replica] in
                     bound.value.promoted[primary]?.replica = replica
                     bound.value.onPromoted(promotedReplica)

@@ -49,11 +49,13 @@ extension ClusterService {
         var changedAt = self.broker.linkLoop.now
         while self.broker.sessionCount > 0, !Task.isCancelled {
             if self.broker.linkLoop.now >= end, await self.transferTimeLeft() == nil { break }
-            var sessions: [OfferedSession] = await self.broker.offlineSessions()
-            sessions.removeAll { offers[$0.hashValue, default: 0] >= Self.offersMax }
-            if !sessions.isEmpty {
-                for session in sessions { offers[session.hashValue, default: 0] += 1 }
-                await self.offer(sessions, to: peers, until: end)
+            if let over: EventLoopPromise<Void> = await self.beginOffers(to: peers, until: end, counts: &offers) {
+                await withTaskCancellationHandler {
+                    // The call fails only if the link loop has shut down, and then there are no links.
+                    try? await over.futureResult.get()
+                } onCancel: {
+                    over.succeed()
+                }
                 changedAt = self.broker.linkLoop.now
             } else {
                 // The call fails only if the link loop has shut down.
@@ -94,19 +96,26 @@ extension ClusterService {
         }
     }
 
-    private func offer(_ sessions: [OfferedSession], to peers: Set<String>, until end: NIODeadline) async {
+    /// Offers the offline sessions that have offers left. It does not wait for them to migrate, because the list would
+    /// keep their client IDs allocated, and with them the pages of the sessions that have left.
+    ///
+    /// - Returns: a promise for the end of the offers; nil if there is no session to offer.
+    private func beginOffers(
+        to peers: Set<String>,
+        until end: NIODeadline,
+        counts: inout [Int: UInt8]
+    ) async -> EventLoopPromise<Void>? {
+        var sessions: [OfferedSession] = await self.broker.offlineSessions()
+        sessions.removeAll { counts[$0.hashValue, default: 0] >= Self.offersMax }
+        guard !sessions.isEmpty else { return nil }
+        for session in sessions { counts[session.hashValue, default: 0] += 1 }
         // Completion, the deadline and a cancellation may each fulfil the promise. It ignores all but the first.
         let over = self.broker.linkLoop.makePromise(of: Void.self)
-        self.broker.linkLoop.submit {
+        self.broker.linkLoop.submit { [sessions] in
             guard let migrations = self.state.value.migrations else { return over.succeed() }
             self.succeed(over, unlessProgressingAt: end)
             migrations.handOff(sessions, to: peers).cascade(to: over)
         }.whenFailure { over.fail($0) }
-        await withTaskCancellationHandler {
-            // The call fails only if the link loop has shut down, and then there are no links.
-            try? await over.futureResult.get()
-        } onCancel: {
-            over.succeed()
-        }
+        return over
     }
 }

@@ -207,9 +207,11 @@ struct StoredReplica: Sendable {
         }
     }
 
-    /// Frees the record of freed identifiers, which has an entry for each session, once a promoted replica has its own.
-    mutating func discardFreedIdentifiers() {
+    /// Frees the tables that have an entry for each session, except `clients`. Call it once a promoted replica has
+    /// loaded the sessions. No batch may be applied afterwards.
+    mutating func discardSessionTables() {
         self.freed = FreedIdentifiers(after: .max)
+        self.sessions = [:]
     }
 
     /// Reads the same key range from the replica, and compares the keys.
