@@ -10,6 +10,8 @@ package struct TCPStatus {
     package let acknowledgedBytes: UInt64
     /// The bytes that the kernel has accepted, and that are unsent or unacknowledged.
     package let undeliveredBytes: Int
+    /// An estimate of the undelivered bytes that the other host has received behind a lost segment.
+    package let outOfOrderBytes: Int
     /// The shortest round trip of the last few minutes.
     package let minimumRoundTrip: TimeAmount
 
@@ -31,6 +33,10 @@ package struct TCPStatus {
         else { return nil }
         self.acknowledgedBytes = UInt64(words[31]) << 32 | UInt64(words[30])
         self.undeliveredBytes = max(0, Int(undelivered))
+        // The kernel counts these in segments, so each is assumed to have the average size.
+        let (segmentsInFlight, segmentsOutOfOrder, unsentBytes) = (Int(words[6]), Int(words[7]), Int(words[36]))
+        let bytesInFlight = max(0, self.undeliveredBytes - unsentBytes)
+        self.outOfOrderBytes = bytesInFlight / max(1, segmentsInFlight) * segmentsOutOfOrder
         self.minimumRoundTrip = .microseconds(Int64(words[37]))
         #else
         return nil

@@ -92,14 +92,19 @@ extension Connection {
         return DirectSocket.isReadable(descriptor)
     }
 
-    /// The written bytes that the client's TCP stack has not acknowledged, and the round trip; nil for other
-    /// transports.
-    var linkState: (undelivered: Int, minimumRoundTrip: TimeAmount)? {
+    /// Nil for transports other than TCP.
+    var linkState: SendPacer.LinkState? {
         guard let channel = self.context?.channel, let status = TCPStatus(of: channel) else { return nil }
-        if self.descriptor >= 0 { return (status.undeliveredBytes, status.minimumRoundTrip) }
+        var state = SendPacer.LinkState(
+            undelivered: status.undeliveredBytes,
+            outOfOrder: status.outOfOrderBytes,
+            minimumRoundTrip: status.minimumRoundTrip
+        )
+        if self.descriptor >= 0 { return state }
         // This fails only if the connection has ended.
         let inPipeline = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
-        return (status.undeliveredBytes + inPipeline, status.minimumRoundTrip)
+        state.undelivered += inPipeline
+        return state
     }
 
     private static func descriptor(of context: ChannelHandlerContext) -> CInt? {

@@ -8,12 +8,24 @@ import NIOCore
 /// that it keeps up with TCP's slow start. Progress is measured by TCP's acknowledgements and not by MQTT's, so a
 /// client that acknowledges messages in large batches is not slowed down.
 ///
+/// After a lost segment, TCP's acknowledgement stands still and then covers several seconds of traffic at once. That
+/// would look like a faster link, and the enlarged window would cause the next loss. Bytes that arrive behind a lost
+/// segment therefore count toward the speed when they arrive, although they free the window only after the repair.
+///
 /// Queued and retained messages are *paced*: they use up the window. Replies and live QoS 0 messages are sent without
 /// asking, so they must not use it up, or they could starve QoS 1 and 2. Instead, all delivered bytes free the window,
 /// and paced messages wait only if they alone exceed the link's speed. While they do wait, delivered bytes count half.
 /// A backlog thus gets at least half of the link, and replies stay prompt unless QoS 0 needs more than the other half.
 /// Once a new message has to wait, `LinkGate` makes later QoS 0 messages wait for it, and paces them too.
 struct SendPacer {
+    struct LinkState {
+        /// The written bytes that the client's TCP stack has not acknowledged.
+        var undelivered: Int
+        /// The part of `undelivered` that has arrived behind a lost segment.
+        var outOfOrder: Int
+        var minimumRoundTrip: TimeAmount
+    }
+
     /// The smallest window. It exceeds two TCP segments, so the receiver acknowledges it without delay.
     static var windowMin: Int { 4096 }
     /// The upper bound for the round trip. A longer time is assumed to come from a full buffer rather than from
@@ -28,6 +40,8 @@ struct SendPacer {
     private(set) var lastMeasurement: NIODeadline
     /// The bytes that were delivered since the connection began.
     private var delivered: UInt64 = 0
+    /// The undelivered bytes that `bytesPerSecond` includes already, because they arrived out of order.
+    private var countedEarly: UInt32 = 0
     /// A moving average over about one second.
     private var bytesPerSecond: Float = 0
     /// The highest `bytesPerSecond` that has shortened the pause since the link was last idle.
@@ -64,7 +78,7 @@ struct SendPacer {
     mutating func onMeasured(
         written: UInt64,
         buffered: Int,
-        link: (undelivered: Int, minimumRoundTrip: TimeAmount)?,
+        link: LinkState?,
         now: NIODeadline
     ) {
         // With TLS, the undelivered bytes include overhead that `written` lacks.
@@ -74,8 +88,11 @@ struct SendPacer {
         let paced = min(max(0, self.pacedBytes - freed), Int(clamping: written - delivered) + buffered)
         if let link {
             let isIdle = link.undelivered == 0
+            // If a lost segment held up the window, an idle link is no sign that the window is too small.
+            let isUnderused = isIdle && self.countedEarly == 0
+            let arrived = self.countArrivals(progress: progress, outOfOrder: link.outOfOrder)
             self.updateRoundTrip(link.minimumRoundTrip, isIdle: isIdle)
-            self.updateSpeed(progress: progress, elapsed: now - self.lastMeasurement, isIdle: isIdle)
+            self.updateSpeed(arrived: arrived, elapsed: now - self.lastMeasurement, isUnderused: isUnderused)
             self.window = Self.windowMin + Int(self.bytesPerSecond * (1 + 2 * self.roundTripSeconds))
         } else {
             self.window = .max
@@ -92,16 +109,24 @@ struct SendPacer {
         self.roundTripSeconds = min(Self.seconds(minimum), limit)
     }
 
-    private mutating func updateSpeed(progress: Int, elapsed: TimeAmount, isIdle: Bool) {
+    /// Returns the bytes that have reached the client since the last measurement, in any order.
+    private mutating func countArrivals(progress: Int, outOfOrder: Int) -> Int {
+        let counted = Int(self.countedEarly)
+        let arrived = max(0, progress + outOfOrder - counted)
+        self.countedEarly = UInt32(clamping: counted + arrived - progress)
+        return arrived
+    }
+
+    private mutating func updateSpeed(arrived: Int, elapsed: TimeAmount, isUnderused: Bool) {
         // An idle link could have carried more, so extra progress is assumed, to catch up with TCP's larger initial
         // window.
-        let bytes = Float(progress) + Float(isIdle && self.hasPaused ? min(progress, Self.windowMin) : 0)
+        let bytes = Float(arrived) + Float(isUnderused && self.hasPaused ? min(arrived, Self.windowMin) : 0)
         self.bytesPerSecond = (self.bytesPerSecond + bytes) / (1 + Self.seconds(elapsed))
         // Poll sooner if the link is idle or the speed is rising. The window is then the bottleneck, and a late poll
         // would leave the link unused.
-        guard isIdle || self.bytesPerSecond > self.peakBytesPerSecond * 17 / 16 else { return }
+        guard isUnderused || self.bytesPerSecond > self.peakBytesPerSecond * 17 / 16 else { return }
         self.peakBytesPerSecond = self.bytesPerSecond
-        self.pauseMicroseconds = max(Self.pauseMicrosecondsMin, isIdle ? 0 : self.pauseMicroseconds / 4)
+        self.pauseMicroseconds = max(Self.pauseMicrosecondsMin, isUnderused ? 0 : self.pauseMicroseconds / 4)
     }
 
     private static func seconds(_ time: TimeAmount) -> Float { Float(max(0, time.nanoseconds)) / 1e9 }

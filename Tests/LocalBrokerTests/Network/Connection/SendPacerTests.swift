@@ -8,6 +8,7 @@ struct SendPacerTests {
     /// A connection to a client that sends nothing, in steps of a millisecond. Speeds are in bytes per step.
     private struct Link {
         private static let start: NIODeadline = .uptimeNanoseconds(0)
+        private static let segmentBytes: Int = 1448
 
         let roundTrip: Int
         /// The paced bytes that wait in the session's queue.
@@ -18,6 +19,8 @@ struct SendPacerTests {
         var written: Int = 0
         /// The bytes that had crossed the link at each step.
         var crossed: [Int] = [0]
+        /// The steps between the loss of a segment and its repair, during which TCP's acknowledgement stands still.
+        var repair: Range<Int> = 0..<0
         var pauseEnd: Int?
         var measurements: Int = 0
 
@@ -57,11 +60,10 @@ struct SendPacerTests {
                 self.pacer.endPause()
             }
             if self.pacer.room < self.queued {
-                let undelivered = self.written - self.crossed[max(0, step - self.roundTrip)]
                 self.pacer.onMeasured(
                     written: UInt64(self.written),
                     buffered: 0,
-                    link: (undelivered, .milliseconds(Int64(self.reportedRoundTrip ?? self.roundTrip))),
+                    link: self.state(at: step),
                     now: Self.start + .milliseconds(Int64(step))
                 )
                 self.measurements += 1
@@ -71,6 +73,16 @@ struct SendPacerTests {
             self.queued -= count
             self.written += count
             if self.queued > 0 { self.pauseEnd = step + Int(self.pacer.beginPause()!.nanoseconds / 1_000_000) }
+        }
+
+        private func state(at step: Int) -> SendPacer.LinkState {
+            let reported = max(0, step - self.roundTrip)
+            let acknowledged = self.crossed[self.repair.contains(reported) ? self.repair.lowerBound : reported]
+            return SendPacer.LinkState(
+                undelivered: self.written - acknowledged,
+                outOfOrder: max(0, self.crossed[reported] - acknowledged - Self.segmentBytes),
+                minimumRoundTrip: .milliseconds(Int64(self.reportedRoundTrip ?? self.roundTrip))
+            )
         }
     }
 
@@ -117,6 +129,19 @@ struct SendPacerTests {
         #expect(later.sent == 60_000 && later.waiting < 12_000)
     }
 
+    @Test("the send pacer does not enlarge its window when TCP has repaired a loss", arguments: [800, 1600, 2400])
+    func loss(repairTime: Int) {
+        var link = Link(roundTrip: 20)
+        _ = link.run(seconds: 15, speed: 6)
+        // The offsets vary the time between the repair and the preceding poll.
+        for offset in stride(from: 0, to: 500, by: 100) {
+            let start = link.crossed.count + offset
+            link.repair = start..<start + repairTime
+            #expect(link.run(seconds: 8, speed: 6).waiting < 12_000)
+        }
+        #expect(link.run(seconds: 10, speed: 6).sent == 60_000)
+    }
+
     @Test("the send pacer does not enlarge its window when its own backlog inflates the round-trip time")
     func ownDelay() {
         var link = Link(roundTrip: 20)
@@ -152,7 +177,8 @@ struct SendPacerTests {
     func composition() {
         var pacer = SendPacer(now: .uptimeNanoseconds(0))
         pacer.onPaced(bytes: 100)
-        pacer.onMeasured(written: 300_000, buffered: 0, link: (300_000, .zero), now: .uptimeNanoseconds(1))
+        let link = SendPacer.LinkState(undelivered: 300_000, outOfOrder: 0, minimumRoundTrip: .zero)
+        pacer.onMeasured(written: 300_000, buffered: 0, link: link, now: .uptimeNanoseconds(1))
         #expect(pacer.isMostlyUnpaced(written: 300_000, buffered: 0))
         pacer.onPaced(bytes: 300_000)
         #expect(!pacer.isMostlyUnpaced(written: 300_000, buffered: 300_000))
