@@ -12,7 +12,7 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 from support import wire
-from support.dunlin import FULL, unique
+from support.dunlin import FULL, unique, until
 from support.measurements import record
 from support.site_pair import log_in, numbered, site_pair
 from support.tiers import full_only
@@ -20,6 +20,8 @@ from support.wire import PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PU
 
 WEB_SOCKET_PORT = 8084
 SLOW_LINK_BITS = 50_000
+# From <linux/sockios.h>: the bytes that a socket has not transmitted yet.
+SIOCOUTQNSD = 0x894B
 each_transport = pytest.mark.parametrize("web_socket_port", [None, WEB_SOCKET_PORT], ids=["tls", "wss"])
 
 
@@ -85,9 +87,25 @@ class SlowDevice:
 
     def request(self, packet, reply):
         self._raw.send(packet)
+        self._await(reply)
+
+    def ping(self):
+        """Returns the bytes that cross the link between the transmission of a PINGREQ and its PINGRESP."""
+        self._raw.send(wire.packet(PINGREQ))
+        # The client's own congestion control can hold the packet for a round trip, which is not the broker's delay.
+        until(lambda: self._kernel_bytes(SIOCOUTQNSD) == 0, "the client has transmitted PINGREQ")
+        self._await(PINGRESP)
+        while self.receive() != PINGRESP:
+            pass
+        return self.delays[PINGRESP][-1]
+
+    def _await(self, reply):
         # Bytes that have already arrived do not count, so that a pause of this process changes nothing.
-        (in_kernel,) = struct.unpack("i", fcntl.ioctl(self._raw.socket.fileno(), termios.FIONREAD, bytes(4)))
-        self._requests[reply].append(self._position + len(self._raw.socket.unread) + in_kernel)
+        arrived = self._position + len(self._raw.socket.unread) + self._kernel_bytes(termios.FIONREAD)
+        self._requests[reply].append(arrived)
+
+    def _kernel_bytes(self, queue):
+        return struct.unpack("i", fcntl.ioctl(self._raw.socket.fileno(), queue, bytes(4)))[0]
 
     def receive(self):
         kind, body = self._raw.packet()
@@ -120,10 +138,7 @@ def test_replies_overtake_a_backlog_on_a_slow_link(pair, qos):
         device.request(wire.subscribe(topic, options=qos, version=4), SUBACK)
         # The default tier receives most of the backlog at full speed.
         while len(device.payloads) < (len(backlog) if FULL else 50):
-            device.request(wire.packet(PINGREQ), PINGRESP)
-            while device.receive() != PINGRESP:
-                pass
-            assert device.delays[PINGRESP][-1] < 3 * SLOW_LINK_BITS / 8, "more than 3 s of traffic preceded PINGRESP"
+            assert device.ping() < 3 * SLOW_LINK_BITS / 8, "more than 3 s of traffic preceded PINGRESP"
         while not device.delays[SUBACK]:
             device.receive()
         # These replies also wait for a write on both gateways, during which the backlog continues.
@@ -204,10 +219,7 @@ def test_replies_overtake_qos_0_messages_that_wait_behind_qos_1(pair):
         device = SlowDevice(room)
         while len(device.payloads) < 20:
             device.receive()
-        device.request(wire.packet(PINGREQ), PINGRESP)
-        while device.receive() != PINGRESP:
-            pass
-        assert device.delays[PINGRESP][0] < 3 * 200_000 / 8, "more than 3 s of traffic preceded PINGRESP"
+        assert device.ping() < 3 * 200_000 / 8, "more than 3 s of traffic preceded PINGRESP"
 
 
 def test_qos_0_messages_behind_qos_1_arrive_in_order_even_if_they_exceed_a_mebibyte(pair):
