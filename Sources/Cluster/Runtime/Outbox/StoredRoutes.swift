@@ -8,6 +8,8 @@ import LocalBroker
 /// Owned by the link loop.
 final class StoredRoutes {
     private static let prefix: String = "route/"
+    /// How many filters one sweep checks, so that it does not stall the loop. An obsolete filter loses no message.
+    private static let sweptMax: Int = 10_000
 
     private let storage: OutboxStorage
     private var interests: [[UInt8]: UInt8] = [:]
@@ -38,6 +40,7 @@ final class StoredRoutes {
 
     /// Notes changes to the routes of a peer.
     func note(_ changes: [TableChange]) {
+        if self.interests.isEmpty { self.interests.reserveCapacity(changes.count(where: \.isPersistent)) }
         for change in changes {
             let stored: UInt8? = self.interests[change.filter]
             if !change.isPersistent {
@@ -45,10 +48,8 @@ final class StoredRoutes {
             } else if let interest: UInt8 = change.interest, interest > stored ?? 0 {
                 self.interests[change.filter] = interest
                 self.added += 1
-                self.storage.set(
-                    Self.name(of: change.filter),
-                    to: "\(interest)\(String(decoding: change.filter, as: UTF8.self))"
-                )
+                let value = String(decoding: [UInt8(ascii: "0") + interest] + change.filter, as: UTF8.self)
+                self.storage.set(Self.name(of: change.filter), to: value)
             }
         }
     }
@@ -67,27 +68,35 @@ final class StoredRoutes {
         self.doubtful = nil
     }
 
-    /// Deletes the filters that no peer has. Call it only when all sessions are accounted for.
+    /// Deletes filters that no peer has; a long list takes several calls. Call it only when all sessions are accounted
+    /// for.
     func sweep(_ peers: some Collection<LinkPeer>) {
-        for filter in self.doubtful ?? Set(self.interests.keys) {
+        var doubtful = self.doubtful.take() ?? Set(self.interests.keys)
+        for filter in Array(doubtful.prefix(Self.sweptMax)) {
+            doubtful.remove(filter)
             let isUsed: Bool = peers.contains { TableChange(filter: filter, interest: $0.table[filter]).isPersistent }
             guard !isUsed else { continue }
             self.interests[filter] = nil
             self.storage.set(Self.name(of: filter), to: nil)
         }
-        self.doubtful = []
+        // An emptied set would keep its capacity.
+        self.doubtful = doubtful.isEmpty ? [] : doubtful
     }
 
     /// The name of the setting that stores a filter. Bytes outside ASCII are escaped, because Swift treats some
     /// different filters as equal strings.
     private static func name(of filter: [UInt8]) -> String {
-        filter.reduce(into: Self.prefix) { (name: inout String, byte: UInt8) in
+        var name: [UInt8] = []
+        name.reserveCapacity(Self.prefix.utf8.count + filter.count)
+        name += Self.prefix.utf8
+        for byte in filter {
             if byte < 0x80, byte != UInt8(ascii: "%") {
-                name.unicodeScalars.append(Unicode.Scalar(byte))
+                name.append(byte)
             } else {
-                name += "%" + String(byte, radix: 16)
+                name += ("%" + String(byte, radix: 16)).utf8
             }
         }
+        return String(decoding: name, as: UTF8.self)
     }
 }
 
