@@ -80,7 +80,7 @@ struct BytesPlace: Comparable {
         self.bytes = bytes
     }
 
-    static func < (left: Self, right: Self) -> Bool { left.bytes.lexicographicallyPrecedes(right.bytes) }
+    static func < (left: Self, right: Self) -> Bool { FilterKey(left.bytes) < FilterKey(right.bytes) }
 }
 
 extension Stored.Setting: SortedValue {

@@ -7,7 +7,7 @@ import Darwin
 #endif
 
 /// A topic filter as a dictionary key. Unlike an array, it is hashed and compared as one block of memory.
-struct FilterKey: Hashable, Sendable {
+struct FilterKey: Hashable, Comparable, Sendable {
     var bytes: [UInt8]
 
     init(_ bytes: [UInt8]) {
@@ -23,6 +23,19 @@ struct FilterKey: Hashable, Sendable {
             right.bytes.withUnsafeBytes { right in
                 guard let start = left.baseAddress, let other = right.baseAddress else { return true }
                 return memcmp(start, other, left.count) == 0
+            }
+        }
+    }
+
+    static func < (left: FilterKey, right: FilterKey) -> Bool {
+        // The pointers do not leave the closures.
+        left.bytes.withUnsafeBytes { left in
+            right.bytes.withUnsafeBytes { right in
+                guard let start = left.baseAddress, let other = right.baseAddress else {
+                    return left.count < right.count
+                }
+                let order = memcmp(start, other, min(left.count, right.count))
+                return order == 0 ? left.count < right.count : order < 0
             }
         }
     }
