@@ -79,7 +79,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         self.seen.withLock { $0.linked[peer.name] = isLinked }
     }
 
-    let pressuredFilters: Set<PressuredFilter> = []
+    let pressuredFilters: [PressuredFilter] = []
 
     func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet) {}
 

@@ -61,7 +61,7 @@ final class ClusterHost: LinkHost {
         self.broker.setCongested(peer.slot, isCongested)
     }
 
-    var pressuredFilters: Set<PressuredFilter> { self.broker.pressuredFilters }
+    var pressuredFilters: [PressuredFilter] { self.broker.pressuredFilters }
 
     func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet) {
         self.broker.setPressure(filters, of: peer.slot)

@@ -106,11 +106,11 @@ extension Broker {
     }
 
     /// The filters of this node's slow and full subscribers.
-    package var pressuredFilters: Set<PressuredFilter> { self.shared.pressure.local }
+    package var pressuredFilters: [PressuredFilter] { self.shared.pressure.local }
 
     /// Replaces the filters of a peer's slow and full subscribers.
     package func setPressure(_ filters: [PressuredFilter], of peer: PeerSlot) {
-        self.shared.pressure.replace(Set(filters), of: .peer(peer))
+        self.shared.pressure.replace(filters, of: .peer(peer))
     }
 
     /// Sets whether there is a link to a peer. Without one, its members of share groups are chosen only if there are no

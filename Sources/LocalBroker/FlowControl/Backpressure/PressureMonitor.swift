@@ -9,6 +9,8 @@ final class PressureMonitor {
     private struct Entry {
         weak var session: Session?
         var filters: PressuredSubscriptions = PressuredSubscriptions()
+        /// Set while the session is listed as slow.
+        var hold: SlowListingHold?
     }
 
     /// How far a queue may exceed its byte limit with messages that were already accepted: the capacity of one link.
@@ -57,14 +59,23 @@ final class PressureMonitor {
             && (self.shard.shared.shardCount > 1 || self.shard.shared.peerCount.load(ordering: .relaxed) > 0)
     }
 
-    private func condition(of session: Session) -> PressuredFilter.Condition? {
+    private func condition(of session: Session, hold: SlowListingHold?) -> PressuredFilter.Condition? {
         if self.shard.rejectsWhenFull(session), !self.shard.hasRoom(for: 0, in: session) {
             // No new message reaches a queue whose publishers are refused, so nothing else would discard its expired
             // messages.
             _ = self.shard.discardExpired(for: 0, in: session)
             if !self.shard.hasRoom(for: 0, in: session) { return .full }
         }
-        return self.isSlow(session) ? .slow : nil
+        let isHeld = hold?.applies(waitingCount: session.state.queue.waitingCount, now: self.shard.now) == true
+        return self.isSlow(session) || isHeld && session.connection != nil ? .slow : nil
+    }
+
+    private func newHold(for session: Session) -> SlowListingHold {
+        SlowListingHold(
+            filterCount: session.state.subscriptions.count,
+            waitingCount: session.state.queue.waitingCount,
+            now: self.shard.now
+        )
     }
 
     private func scheduleReview(in delay: TimeAmount) {
@@ -81,11 +92,12 @@ final class PressureMonitor {
         for (slot, entry) in self.entries {
             let session: Session? = self.shard.sessions[slot: slot] === entry.session ? entry.session : nil
             if let session { session.connection?.updateCongestion(of: session) }
-            guard let session, let condition = self.condition(of: session) else {
+            guard let session, let condition = self.condition(of: session, hold: entry.hold) else {
                 self.entries[slot] = nil
                 self.hasChanges = true
                 continue
             }
+            self.entries[slot]?.hold = condition == .slow ? entry.hold ?? self.newHold(for: session) : nil
             let inputs = PressuredSubscriptions.Inputs(
                 subscriptions: session.state.subscriptions,
                 condition: condition,
@@ -96,7 +108,7 @@ final class PressureMonitor {
         }
         if exchange(&self.hasChanges, with: false),
             self.shard.shared.pressure.replace(
-                Set(self.entries.values.lazy.flatMap(\.filters.listed)),
+                PressureTable.union(of: self.entries.values.map(\.filters.listed)),
                 of: .shard(self.shard.index)
             )
         {

@@ -8,26 +8,35 @@ final class PressureTable: Sendable {
         case peer(PeerSlot)
     }
 
-    private let sources: Mutex<[Source: Set<PressuredFilter>]> = Mutex([:])
+    private let sources: Mutex<[Source: [PressuredFilter]]> = Mutex([:])
     /// Each source has its own index, so that a change does not rebuild the others.
     private let indexes: Mutex<[Source: PressureIndex]> = Mutex([:])
     /// One bit for each condition in the table, so that publishers normally take no lock.
     private let conditions: Atomic<UInt8> = Atomic(0)
 
     /// The filters of this node's own subscribers.
-    var local: Set<PressuredFilter> {
-        self.sources.withLock { sources in
-            var filters: Set<PressuredFilter> = sources[.shareGroups] ?? []
-            for case (.shard, let own) in sources { filters.formUnion(own) }
-            return filters
+    var local: [PressuredFilter] {
+        var lists: [[PressuredFilter]] = []
+        for (source, filters) in self.sources.withLock({ $0 }) {
+            switch source {
+            case .shard, .shareGroups: lists.append(filters)
+            case .peer: break
+            }
         }
+        return Self.union(of: lists)
     }
 
-    /// - Returns: whether the source's filters have changed.
+    /// Joins lists without repeating the filters that they share. A single list, which may be long, is not copied.
+    static func union(of lists: [[PressuredFilter]]) -> [PressuredFilter] {
+        lists.count == 1 ? lists[0] : Array(Set(lists.joined()))
+    }
+
+    /// - Returns: whether the source's filters have changed, apart from their order.
     @discardableResult
-    func replace(_ filters: Set<PressuredFilter>, of source: Source) -> Bool {
+    func replace(_ filters: [PressuredFilter], of source: Source) -> Bool {
         self.sources.withLock { sources in
-            guard filters != sources[source] ?? [] else { return false }
+            let old = sources[source] ?? []
+            guard filters != old, filters.count != old.count || Set(filters) != Set(old) else { return false }
             sources[source] = filters.isEmpty ? nil : filters
             let index = filters.isEmpty ? nil : PressureIndex(filters)
             self.indexes.withLock { $0[source] = index }
@@ -51,8 +60,7 @@ final class PressureTable: Sendable {
     /// Whether all members that a group has at a peer are busy.
     func isBusy(group filter: [UInt8], at peer: PeerSlot) -> Bool {
         guard self.conditions.load(ordering: .relaxed) & Self.bit(.busyGroup) != 0 else { return false }
-        let filters: Set<PressuredFilter> = self.sources.withLock { $0[.peer(peer)] ?? [] }
-        return filters.contains(PressuredFilter(.busyGroup, filter: filter))
+        return self.indexes.withLock { $0[.peer(peer)]?.busyGroups.contains(filter) == true }
     }
 
     /// The condition's bit in `conditions`. Using `rawValue` would cost a call into another module for every message.

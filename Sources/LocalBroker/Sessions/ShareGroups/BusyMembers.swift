@@ -31,7 +31,7 @@ final class BusyMembers: Sendable {
                     busy[$0.subscriber]?.takesOlderJobs == false
                 }
             }
-            let filters = Set(saturated.map { PressuredFilter(.busyGroup, filter: $0) })
+            let filters = saturated.map { PressuredFilter(.busyGroup, filter: $0) }
             return shard.shared.pressure.replace(filters, of: .shareGroups)
         }
         if hasChanged { shard.shared.observer.withLock { $0 }?.pressureChanged() }

@@ -26,7 +26,7 @@ package protocol LinkHost: AnyObject {
     func setCongested(_ peer: PeerOutlet, _ isCongested: Bool)
 
     /// The filters of this node's slow and full subscribers.
-    var pressuredFilters: Set<PressuredFilter> { get }
+    var pressuredFilters: [PressuredFilter] { get }
     func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet)
 
     /// The next completed QoS 2 deliveries to share groups that must be announced. Advances `serial`.
