@@ -148,7 +148,9 @@ final class Connection: ChannelInboundHandler {
     }
 
     private func closeWhenDecided() {
-        guard let access = self.clientAccess, access.isAuthorizing else { return self.onClosed() }
+        guard let access = self.clientAccess, access.isAuthorizing else {
+            return self.shard.lostConnections.end(self)
+        }
         // The client's last packets are waiting for the authorizer. They are still handled if it decides in time.
         let seconds = self.shard.shared.access.configuration.decisionTimeoutSeconds
         access.endDeadline = self.shard.now + .seconds(Int64(max(1, seconds)))

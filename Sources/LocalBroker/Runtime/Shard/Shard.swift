@@ -75,6 +75,7 @@ final class Shard {
     let reader: RoutingReader
     var delivery: Delivery { self.ownDelivery ?? self.makeDelivery() }
     @exclusivity(unchecked) private var ownDelivery: Delivery?
+    private(set) lazy var lostConnections: LostConnections = LostConnections(self)
     private(set) lazy var pressure = PressureMonitor(self)
     private(set) lazy var jobs = JobDispatcher(self)
     private(set) lazy var busyMembers = BusyMemberWatch(self)

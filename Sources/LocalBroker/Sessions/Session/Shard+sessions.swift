@@ -239,7 +239,7 @@ extension Shard {
             return self.perform(action, on: session)
         }
         self.reconciler.endIfObsolete(session)
-        // A closed connection is still attached while its last messages are being authorized.
+        // A closed connection is still attached while its last messages are being authorized, or it awaits its turn.
         let isFinishing: Bool = request.isForLocalClient && session.connection?.isEnding == true
         guard session.phase == .present, !session.isMerging, !isFinishing, session.jobsInTransit == nil else {
             session.heldShardTransfers.append(request)

@@ -1,0 +1,56 @@
+"""Many clients close their connections at the same moment."""
+
+import contextlib
+import resource
+import signal
+
+import pytest
+
+from support.wire import PUBLISH, SUBACK, Raw, connect, properties, publish, subscribe, text
+
+# An event loop doubles the number of sockets in a pass whenever the pass is full, starting with 64. This many are
+# enough for a pass with more connections than a shard ends at once.
+CLIENTS = 2100
+RETURNING = 50
+CLEAN_START_WITH_WILL = 0x06
+
+
+@pytest.fixture
+def many_descriptors():
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2 * CLIENTS), limits[1]))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+@pytest.mark.usefixtures("many_descriptors")
+def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_precedes_the_next_connection(cluster):
+    node = cluster.node(flags=["--shards", "1"])
+    with contextlib.ExitStack() as stack:
+        monitor = stack.enter_context(Raw(node.mqtt))
+        monitor.connect("monitor")
+        monitor.send(subscribe("status/+"))
+        assert monitor.packet()[0] == SUBACK
+        clients = {f"status/{number}": stack.enter_context(Raw(node.mqtt)) for number in range(CLIENTS)}
+        for topic, client in clients.items():
+            client.connect(topic, flags=CLEAN_START_WITH_WILL, rest=properties() + text(topic) + text("will"))
+        returning = {topic: stack.enter_context(Raw(node.mqtt)) for topic in list(clients)[:: CLIENTS // RETURNING]}
+
+        # The node is paused so that it finds all of the closed connections together.
+        node.process.send_signal(signal.SIGSTOP)
+        try:
+            for topic, client in clients.items():
+                client.send(publish(topic, b"last"))
+                client.socket.close()
+            for topic, client in returning.items():
+                client.send(connect(topic) + publish(topic, b"back"))
+        finally:
+            node.process.send_signal(signal.SIGCONT)
+
+        received = {topic: [] for topic in clients}
+        for _ in range(2 * CLIENTS + len(returning)):
+            kind, body = monitor.packet()
+            assert kind == PUBLISH
+            received[body[2 : 2 + body[1]].decode()].append(body[-4:])
+        assert received == {topic: [b"last", b"will"] + [b"back"] * (topic in returning) for topic in clients}
+        monitor.expect_ping()
