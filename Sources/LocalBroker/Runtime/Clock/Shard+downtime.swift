@@ -70,24 +70,33 @@ extension Shard {
         return stored
     }
 
-    private func countDowntime(_ increase: Downtime.Increase) {
+    private static let downtimeSlotsPerTurn: Int = 1024
+
+    /// Works in turns, because it may have to store every session again.
+    private func countDowntime(_ increase: Downtime.Increase, from first: Int = 0) {
         self.beginTick()
-        for session in self.sessions.values
+        let next = first + Self.downtimeSlotsPerTurn
+        for case let session? in Array(self.sessions.slots.prefix(next).dropFirst(first))
         where increase.sessions > 0 && session.origin == .loadedOffline && session.isAsLoaded
-            && session.endDue < .distantFuture
+            && session.endDue < .distantFuture && self.sessions[session.clientID] === session
         {
-            let remaining = UInt64(clamping: (session.endDue - self.now).nanoseconds / 1_000_000)
-            let left: UInt64 = remaining - min(remaining, increase.sessions)
-            let lifetime: UInt64 = (UInt64(session.state.expirySeconds) + session.state.postponedEndSeconds) * 1_000
-            let end: UInt64 = self.nowMilliseconds + left
-            session.endDue = self.due(at: end)
-            self.storeSession(session, disconnectedAt: max(1, end - min(end, lifetime)))
-            // Changing this count invalidates the session's pending timer.
-            session.disconnects += 1
-            self.onTimer(of: session)
+            self.shortenExpiry(of: session, by: increase.sessions)
         }
+        if next < self.sessions.slots.count { return self.afterPause { self.countDowntime(increase, from: next) } }
         guard increase.messages > 0 else { return }
         self.purgeExpired(self.sessions.values.filter { $0.state.queue.waitingCount > 0 }.map(\.clientID)[...])
+    }
+
+    private func shortenExpiry(of session: Session, by milliseconds: UInt64) {
+        let remaining = UInt64(clamping: (session.endDue - self.now).nanoseconds / 1_000_000)
+        let left: UInt64 = remaining - min(remaining, milliseconds)
+        let lifetime: UInt64 = (UInt64(session.state.expirySeconds) + session.state.postponedEndSeconds) * 1_000
+        let end: UInt64 = self.nowMilliseconds + left
+        session.endDue = self.due(at: end)
+        self.storeSession(session, disconnectedAt: max(1, end - min(end, lifetime)))
+        // Changing this count invalidates the session's pending timer.
+        session.disconnects += 1
+        self.onTimer(of: session)
     }
 
     /// Deletes the loaded messages that have expired, one page at a time. Otherwise a migration or restart would make

@@ -30,12 +30,17 @@ extension Shard {
     func look(at timers: ArraySlice<Timer>) {
         for timer in timers.prefix(Self.timersPerTurn) { self.look(at: timer) }
         guard timers.count > Self.timersPerTurn else { return }
+        self.afterPause { self.look(at: timers.dropFirst(Self.timersPerTurn)) }
+    }
+
+    /// Continues long work in a new tick, after the loop has served its sockets.
+    func afterPause(_ body: @escaping () -> Void) {
         // A loop reads its sockets only when no task is ready. The first delay waits for the end of the tick, which
         // would otherwise use up the pause.
         self.eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) {
             _ = self.eventLoop.assumeIsolated().scheduleTask(in: Self.timerPause) {
                 self.beginTick()
-                self.look(at: timers.dropFirst(Self.timersPerTurn))
+                body()
             }
         }
     }
