@@ -13,6 +13,7 @@ from support.wire import PUBLISH, SUBACK, Raw, connect, properties, publish, sub
 CLIENTS = 2100
 RETURNING = 50
 CLEAN_START_WITH_WILL = 0x06
+RETAINED_WILL = 0x20
 
 
 @pytest.fixture
@@ -24,7 +25,10 @@ def many_descriptors():
 
 
 @pytest.mark.usefixtures("many_descriptors")
-def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_precedes_the_next_connection(cluster):
+@pytest.mark.parametrize(("retain", "suffix"), [(0, ""), (RETAINED_WILL, "-new")], ids=["same ID", "retained, new ID"])
+def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_precedes_the_next_connection(
+    cluster, retain, suffix
+):
     node = cluster.node(flags=["--shards", "1"])
     with contextlib.ExitStack() as stack:
         monitor = stack.enter_context(Raw(node.mqtt))
@@ -33,7 +37,7 @@ def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_
         assert monitor.packet()[0] == SUBACK
         clients = {f"status/{number}": stack.enter_context(Raw(node.mqtt)) for number in range(CLIENTS)}
         for topic, client in clients.items():
-            client.connect(topic, flags=CLEAN_START_WITH_WILL, rest=properties() + text(topic) + text("will"))
+            client.connect(topic, flags=CLEAN_START_WITH_WILL | retain, rest=properties() + text(topic) + text("will"))
         returning = {topic: stack.enter_context(Raw(node.mqtt)) for topic in list(clients)[:: CLIENTS // RETURNING]}
 
         # The node is paused so that it finds all of the closed connections together.
@@ -43,7 +47,7 @@ def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_
                 client.send(publish(topic, b"last"))
                 client.socket.close()
             for topic, client in returning.items():
-                client.send(connect(topic) + publish(topic, b"back"))
+                client.send(connect(topic + suffix) + publish(topic, b"back"))
         finally:
             node.process.send_signal(signal.SIGCONT)
 

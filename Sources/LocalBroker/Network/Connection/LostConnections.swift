@@ -5,7 +5,8 @@ import NIOCore
 /// An event loop handles all ready sockets in one pass. Each socket is closed during that pass, but beyond the first
 /// batch, the will and the session wait for a later turn. To other clients and nodes, the connection appears to be lost
 /// slightly later. Its client's next connection still follows the will, because a takeover on this node waits for a
-/// connection that `isEnding`, and a peer's claim publishes the will itself.
+/// connection that `isEnding`, and a peer's claim publishes the will itself. A retained will never waits, because
+/// its device may return with a new client ID, and the will would then replace the device's newer value.
 ///
 /// Owned by the shard's event loop.
 final class LostConnections {
@@ -26,7 +27,8 @@ final class LostConnections {
     func end(_ connection: Connection) {
         if exchange(&self.tickTime, with: self.shard.now) != self.shard.now { self.countInTick = 0 }
         self.countInTick += 1
-        guard self.countInTick > Self.batchSize, connection.core.phase == .connected else {
+        guard self.countInTick > Self.batchSize, connection.core.phase == .connected, connection.will?.retain != true
+        else {
             return connection.onClosed()
         }
         if self.waiting.isEmpty { self.scheduleTurn() }
