@@ -9,8 +9,8 @@ import pytest
 from support.wire import PUBLISH, SUBACK, Raw, connect, properties, publish, subscribe, text
 
 # An event loop doubles the number of sockets in a pass whenever the pass is full, starting with 64. This many are
-# enough for a pass with more connections than a shard ends at once.
-CLIENTS = 2100
+# enough for a pass whose connections take several turns to end.
+CLIENTS = 4100
 RETURNING = 50
 CLEAN_START_WITH_WILL = 0x06
 RETAINED_WILL = 0x20
