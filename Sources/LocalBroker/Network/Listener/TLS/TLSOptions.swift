@@ -1,0 +1,62 @@
+extension BrokerConfiguration.Listener {
+    /// The listener's certificate and the requirements for client certificates. The files are read at startup, and
+    /// again when they change or on `Broker.reload()`. If a reloaded file is invalid, the error is logged and the
+    /// previous content stays in use.
+    public struct TLSOptions: Sendable {
+        /// Whether clients need a certificate.
+        public enum ClientCertificates: Sendable {
+            /// No certificate is asked for.
+            case none
+            /// A client need not present a certificate, but one that it presents must be valid.
+            case optional
+            /// A client without a valid certificate is refused in the handshake.
+            case required
+        }
+
+        /// The lowest version of TLS that is accepted.
+        public enum Version: Sendable {
+            case v12
+            case v13
+        }
+
+        /// The broker's certificate and the chain that leads to its CA, in PEM and in any order.
+        public var certificateFile: String
+        /// The certificate's private key, in PEM, without a passphrase.
+        public var privateKeyFile: String
+        /// CA certificates in PEM. They verify clients and supply intermediates that `certificateFile` lacks.
+        public var authorityFile: String?
+        public var clientCertificates: ClientCertificates
+        /// Whether the common name of a client's valid certificate is its user name, in place of the one in CONNECT.
+        public var userNameFromCertificate: Bool
+        public var minimumVersion: Version
+        /// Whether a certificate's name is its whole subject, as `openssl x509 -subject -nameopt RFC2253` prints it,
+        /// and not the common name alone.
+        public var usesWholeSubject = false
+        /// Certificate revocation lists, in PEM, or one in DER. Clients with a certificate that is listed are
+        /// disconnected.
+        public var revocationFile: String?
+        /// The most plaintext bytes in a TLS record that the broker sends, from 512 to the default of 16,384. Other
+        /// values are clamped to that range. Devices with a small receive buffer need smaller records, which cost more
+        /// CPU time.
+        public var recordSize: Int = 16_384
+
+        package static let recordSizes: ClosedRange<Int> = 512...16_384
+
+        /// Creates TLS options with the given certificate and private key.
+        public init(
+            certificateFile: String,
+            privateKeyFile: String,
+            authorityFile: String? = nil,
+            clientCertificates: ClientCertificates = .none,
+            userNameFromCertificate: Bool = false,
+            minimumVersion: Version = .v12
+        ) {
+            self.certificateFile = certificateFile
+            self.privateKeyFile = privateKeyFile
+            self.authorityFile = authorityFile
+            self.clientCertificates = clientCertificates
+            self.userNameFromCertificate = userNameFromCertificate
+            self.minimumVersion = minimumVersion
+        }
+    }
+}
