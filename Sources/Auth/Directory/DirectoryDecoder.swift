@@ -5,7 +5,7 @@ package struct DirectoryFormatError: Error, Equatable, Sendable, CustomStringCon
     package let description: String
 
     init(_ problem: String) {
-        self.description = "invalid directory data: \(problem)"
+        self.description = "invalid user directory data: \(problem)"
     }
 }
 

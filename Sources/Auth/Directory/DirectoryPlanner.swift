@@ -182,10 +182,10 @@ struct DirectoryPlanner {
     private func requireRoom(users: Int = 0, roles: Int = 0) throws(DirectoryRefusal) {
         let limit: Int = self.directory.limits.recordsMax
         if users > 0, self.directory.userCount + users > limit {
-            throw DirectoryRefusal(.conflict, "the directory is limited to \(limit) users")
+            throw DirectoryRefusal(.conflict, "the user directory is limited to \(limit) users")
         }
         if roles > 0, self.directory.roleCount + roles > limit {
-            throw DirectoryRefusal(.conflict, "the directory is limited to \(limit) roles")
+            throw DirectoryRefusal(.conflict, "the user directory is limited to \(limit) roles")
         }
     }
 

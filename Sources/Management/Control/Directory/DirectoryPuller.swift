@@ -101,7 +101,7 @@ actor DirectoryPuller {
             } catch {
                 if self.peers[name]?.hasInvalidRecords == false {
                     self.logger.error(
-                        "cannot read a peer's directory; run the same release on all nodes",
+                        "cannot read a peer's user directory; run the same release on all nodes",
                         metadata: ["peer": "\(name.logged)", "reason": "\(plainDescription(of: error))"]
                     )
                 }
@@ -136,7 +136,7 @@ actor DirectoryPuller {
         guard let changed: Int = await self.store.merge(pull.records) else { return nil }
         if changed > 0 {
             self.logger.info(
-                "directory updated from a peer",
+                "user directory updated from a peer",
                 metadata: ["peer": "\(name.logged)", "records": "\(changed)"]
             )
         }

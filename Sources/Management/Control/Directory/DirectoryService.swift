@@ -109,7 +109,9 @@ package final class DirectoryService: Sendable {
         // A deleted user's sessions must end before a new user of that name can resume them.
         await self.store.awaitEnforcement(within: limit)
         guard isUsed, !isComplete, !Task.isCancelled else { return }
-        self.logger.warning("directory is not in sync yet; accepting clients with the stored users, roles and bans")
+        self.logger.warning(
+            "user directory is not in sync yet; accepting clients with the stored users, roles and bans"
+        )
     }
 
     package func stop() async {
@@ -143,12 +145,12 @@ package final class DirectoryService: Sendable {
         )
         guard !request.isDryRun else { return response }
         var metadata: Logger.Metadata = ["change": "\(change.description)", "author": "\(request.author.logged)"]
-        self.logger.notice("directory changed", metadata: metadata)
+        self.logger.notice("user directory changed", metadata: metadata)
         // Peers must be notified even if the caller's task is cancelled.
         response.pending = await Task { await self.pendingMembers(isBan: change.isBan) }.value
         if !response.pending.isEmpty {
             metadata["pending"] = "\(response.pending.map(\.logged).joined(separator: ","))"
-            self.logger.notice("directory change is not confirmed by all members", metadata: metadata)
+            self.logger.notice("user directory change is not confirmed by all members", metadata: metadata)
         }
         return response
     }

@@ -87,7 +87,7 @@ actor DirectoryStore {
         self.isStopped = true
         guard await self.settle(within: .seconds(5)) != .stored, self.isFailing else { return }
         self.logger.error(
-            "stopping with directory changes that could not be stored; they are lost unless a peer has them"
+            "stopping with user directory changes that could not be stored; they are lost unless a peer has them"
         )
     }
 
@@ -128,13 +128,13 @@ actor DirectoryStore {
             let directory: Directory = self.snapshot
             do {
                 try await self.write?(keys.compactMap { directory.record(for: $0) })
-                if self.isFailing { self.logger.notice("directory writes recovered; all changes are stored") }
+                if self.isFailing { self.logger.notice("user directory writes recovered; all changes are stored") }
                 self.storedSequence = sequence
             } catch {
                 self.writing.keys.formUnion(keys)
                 if !self.isFailing {
                     self.logger.error(
-                        "cannot store directory changes; enforcing them from memory and retrying",
+                        "cannot store user directory changes; enforcing them from memory and retrying",
                         metadata: ["reason": "\(plainDescription(of: error))"]
                     )
                 }

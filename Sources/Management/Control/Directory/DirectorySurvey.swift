@@ -29,9 +29,11 @@ struct DirectorySurvey: Sendable {
             if enforcesUsers, !summary.support.enforcesUsers {
                 report(name, "runs without --users, so it ignores users and roles")
             }
-            if !summary.support.hasStorage { report(name, "runs without --data, so it cannot store the directory") }
-            if !summary.support.isSecured { report(name, "has no authenticated links to replicate its directory") }
-            if summary.isStorageFailing { report(name, "cannot store directory changes; check its disk") }
+            if !summary.support.hasStorage {
+                report(name, "runs without --data, so it cannot store the user directory")
+            }
+            if !summary.support.isSecured { report(name, "has no authenticated links to replicate its users") }
+            if summary.isStorageFailing { report(name, "cannot store user directory changes; check its disk") }
         }
         for key in self.conflicts { report(self.node, "has conflicting versions of \(key.description)") }
         return found

@@ -28,7 +28,7 @@ struct ImportPlan {
         }
         let limit: Int = DirectoryLimits().recordsMax
         guard plan.users.count <= limit, plan.roles.count <= limit else {
-            throw ImportFailure("the directory is limited to \(limit) users and \(limit) roles")
+            throw ImportFailure("the user directory is limited to \(limit) users and \(limit) roles")
         }
         return plan
     }
