@@ -26,9 +26,7 @@ struct ClusterSecurity: Sendable {
     init(_ configuration: ClusterNodeConfiguration) {
         self.keyFile = configuration.clusterKeyFile.map { ClusterKeyFile(path: $0) }
         self.secret = configuration.secret
-        self.certificates = configuration.linkCertificates.map {
-            .init(certificate: $0.certificateFile, privateKey: $0.privateKeyFile, ca: $0.authorityFile)
-        }
+        self.certificates = configuration.linkCertificates?.sources
     }
 
     /// Reads the files, and logs warnings about them.
@@ -91,7 +89,7 @@ struct ClusterSecurity: Sendable {
             }
         }
         if let files = self.certificates, let cluster {
-            broker.watchFiles("link certificate", files.all) {
+            broker.watchCertificates("link certificate", files.all) {
                 let credentials = try LinkCredentials(certificates: files)
                 Self.warnIfExpired(credentials, files, logger)
                 cluster.setCredentials(credentials)

@@ -1,26 +1,27 @@
-import DunlinFiles
+package import DunlinFiles
 package import NIOSSL
 import Support
 
-/// Reads certificates and keys in PEM, with errors that name the file.
+/// Reads certificates and keys in PEM, from files or memory, with errors that name the source.
 package enum TLSFiles {
     private static let bytesMax = 16 * 1024 * 1024
     /// Limits the number of keys times the number of certificates, because each key is tried with each certificate.
     private static let pairsMax: Int = 2000
 
+    /// - Parameter what: the purpose of the certificates in messages, such as "CA".
     /// - Returns: at least one certificate.
-    package static func certificates(_ path: String, what: String) throws(TLSFileError) -> [NIOSSLCertificate] {
-        let file = try Self.read(path, what: what)
+    package static func certificates(_ source: PEMSource, what: String) throws(TLSFileError) -> [NIOSSLCertificate] {
+        let file = try Self.read(source, what: what)
         var certificates: [NIOSSLCertificate] = []
         for block in file.blocks where ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"].contains(block.label)
         {
             do {
                 certificates += try NIOSSLCertificate.fromPEMBytes(Array(try block.text().utf8))
             } catch {
-                throw Self.wrong(what, path, (error as? AccessFileError ?? block.corrupt).description)
+                throw Self.wrong(what, source, (error as? AccessFileError ?? block.corrupt).description)
             }
         }
-        guard !certificates.isEmpty else { throw Self.holdsNo("certificate", what, path, file) }
+        guard !certificates.isEmpty else { throw Self.holdsNo("certificate", what, source, file) }
         return certificates
     }
 
@@ -30,15 +31,15 @@ package enum TLSFiles {
     ///
     /// - Parameter caCertificates: CA certificates that supply any intermediates missing from the chain.
     package static func identity(
-        certificateFile: String,
-        privateKeyFile: String,
+        certificate: PEMSource,
+        privateKey: PEMSource,
         caCertificates: [NIOSSLCertificate] = [],
         what: String
     ) throws(TLSFileError) -> (chain: [NIOSSLCertificate], key: NIOSSLPrivateKey) {
-        let certificates = try Self.certificates(certificateFile, what: what)
-        let keys: [NIOSSLPrivateKey] = try Self.privateKeys(privateKeyFile)
+        let certificates = try Self.certificates(certificate, what: what)
+        let keys: [NIOSSLPrivateKey] = try Self.privateKeys(privateKey)
         guard keys.count * certificates.count <= Self.pairsMax else {
-            throw Self.wrong("private key file", privateKeyFile, "too many keys; keep only the certificate's key")
+            throw Self.wrong("private key", privateKey, "too many keys; keep only the certificate's key")
         }
         for key in keys {
             if let own = certificates.first(where: { Self.belongs(key, to: $0) }) {
@@ -47,34 +48,34 @@ package enum TLSFiles {
             }
         }
         throw TLSFileError(
-            "the private key in \(privateKeyFile) does not match the certificate in \(certificateFile)"
+            "the private key in \(privateKey) does not match the certificate in \(certificate)"
         )
     }
 
-    /// Creates a TLS context. `certificateFile` is used only in the error message.
+    /// Creates a TLS context. `certificate` is used only in the error message.
     package static func makeContext(
         _ configuration: TLSConfiguration,
-        certificateFile: String
+        certificate: PEMSource
     ) throws(TLSFileError) -> NIOSSLContext {
         do {
             return try NIOSSLContext(configuration: configuration)
         } catch {
-            throw TLSFileError("the certificate in \(certificateFile) cannot be used: \(plainDescription(of: error))")
+            throw TLSFileError("the certificate in \(certificate) cannot be used: \(plainDescription(of: error))")
         }
     }
 
     /// - Returns: at least one key.
-    private static func privateKeys(_ path: String) throws(TLSFileError) -> [NIOSSLPrivateKey] {
-        let what = "private key file"
-        let file = try Self.read(path, what: what)
+    private static func privateKeys(_ source: PEMSource) throws(TLSFileError) -> [NIOSSLPrivateKey] {
+        let what = "private key"
+        let file = try Self.read(source, what: what)
         let blocks = file.blocks.filter { $0.label.hasSuffix("PRIVATE KEY") }
         var keys: [NIOSSLPrivateKey] = []
         var reason: String?
         for block in blocks {
             if block.isEncrypted {
+                let path: String = source.path ?? "OLD"
                 reason =
-                    reason
-                    ?? "the key is encrypted; remove the passphrase with 'openssl pkey -in \(path) -out NEW'"
+                    reason ?? "the key is encrypted; remove the passphrase with 'openssl pkey -in \(path) -out NEW'"
                 continue
             }
             do {
@@ -83,8 +84,8 @@ package enum TLSFiles {
                 reason = reason ?? (error as? AccessFileError ?? block.corrupt).description
             }
         }
-        if keys.isEmpty, let reason { throw Self.wrong(what, path, reason) }
-        guard !keys.isEmpty else { throw Self.holdsNo("private key", what, path, file) }
+        if keys.isEmpty, let reason { throw Self.wrong(what, source, reason) }
+        guard !keys.isEmpty else { throw Self.holdsNo("private key", what, source, file) }
         return keys
     }
 
@@ -104,25 +105,26 @@ package enum TLSFiles {
         }
     }
 
-    private static func read(_ path: String, what: String) throws(TLSFileError) -> PEMFile {
+    private static func read(_ source: PEMSource, what: String) throws(TLSFileError) -> PEMFile {
         do throws(AccessFileError) {
-            return try PEMFile(contents: FileContents.read(path, bytesMax: Self.bytesMax))
+            return try PEMFile(contents: source.read(bytesMax: Self.bytesMax))
         } catch {
-            throw TLSFileError("the \(what) \(path) cannot be read: \(error)")
+            throw TLSFileError("\(source.name(as: what)) cannot be read: \(error)")
         }
     }
 
-    private static func wrong(_ what: String, _ path: String, _ reason: String) -> TLSFileError {
-        TLSFileError("the \(what) \(path) cannot be used: \(reason)")
+    private static func wrong(_ what: String, _ source: PEMSource, _ reason: String) -> TLSFileError {
+        TLSFileError("\(source.name(as: what)) cannot be used: \(reason)")
     }
 
     /// The error for a file that lacks the expected content. It lists what the file has instead, which often reveals
     /// that two files were swapped.
-    private static func holdsNo(_ wanted: String, _ what: String, _ path: String, _ file: PEMFile) -> TLSFileError {
+    private static func holdsNo(_ wanted: String, _ what: String, _ source: PEMSource, _ file: PEMFile) -> TLSFileError
+    {
         let hint =
             file.blocks.isEmpty
             ? "expected a line like '-----BEGIN \(wanted.uppercased())-----'; convert other formats with openssl"
             : "found \(file.labels)"
-        return TLSFileError("the \(what) \(path) contains no PEM \(wanted): \(hint)")
+        return TLSFileError("\(source.name(as: what)) contains no PEM \(wanted): \(hint)")
     }
 }

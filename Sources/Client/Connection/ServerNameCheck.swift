@@ -45,7 +45,7 @@ package struct ServerNameCheck {
         // Like mosquitto, use the common name if there is no DNS name. If the certificate has alternative names, do so
         // only with CAs that the user has chosen, because name constraints then do not cover the common name.
         let commonNames: [String] = certificate.subjectName.filter { $0.type == .commonName }.map { $0.value }
-        if alternatives.isEmpty || self.settings.trustFile != nil {
+        if alternatives.isEmpty || self.settings.trustSource != nil {
             if names.isEmpty { names = commonNames }
             if commonNames.contains(where: { $0 == self.settings.serverName }) { return true }
         }

@@ -1,4 +1,4 @@
-import DunlinFiles
+@_exported public import DunlinFiles
 import NIOCore
 import NIOSSL
 import Support
@@ -27,6 +27,12 @@ public struct ClientTLS: Hashable, Sendable {
     public var certificateFile: String?
     /// A PEM file with the client certificate's private key.
     public var privateKeyFile: String?
+    /// The trusted CA certificates in memory. If set, `trustFile` is ignored.
+    public var trustPEM: InMemoryPEM?
+    /// The client certificate and its chain in memory. If set, `certificateFile` is ignored.
+    public var certificatePEM: InMemoryPEM?
+    /// The client certificate's private key in memory. If set, `privateKeyFile` is ignored.
+    public var privateKeyPEM: InMemoryPEM?
     /// The name that the server's certificate must contain. Defaults to `nil`: the host of the server's address.
     public var serverName: String?
     /// The protocols offered through ALPN, which some servers require on port 443. Empty by default.
@@ -37,6 +43,8 @@ public struct ClientTLS: Hashable, Sendable {
     public var minimumVersion = Version.v12
 
     public init() {}
+
+    var trustSource: PEMSource? { PEMSource(self.trustPEM, or: self.trustFile) }
 
     func context() throws(MQTTError) -> NIOSSLContext {
         var configuration = TLSConfiguration.makeClientConfiguration()
@@ -55,37 +63,56 @@ public struct ClientTLS: Hashable, Sendable {
         case .full, .anyHost: configuration.certificateVerification = .noHostnameVerification
         case .none: configuration.certificateVerification = .none
         }
-        if let trustFile {
-            if Self.isDirectory(trustFile) {
-                configuration.trustRoots = .file(trustFile)
+        if let source: PEMSource = self.trustSource {
+            if let path: String = source.path, source.isDirectory {
+                configuration.trustRoots = .file(path)
             } else {
-                let caCertificates = try Self.reading(trustFile) { try NIOSSLCertificate.fromPEMFile(trustFile) }
-                configuration.trustRoots = .certificates(caCertificates)
+                configuration.trustRoots = .certificates(try Self.load(source, "CA", ClientPEM.certificates))
             }
         }
-        if let certificateFile {
-            guard let privateKeyFile else {
-                throw MQTTError(.invalidConfiguration, "certificateFile requires privateKeyFile")
+        guard let certificate = PEMSource(self.certificatePEM, or: self.certificateFile) else {
+            if self.privateKeyPEM != nil {
+                throw MQTTError(.invalidConfiguration, "privateKeyPEM requires certificatePEM")
             }
-            let chain = try Self.reading(certificateFile) { try NIOSSLCertificate.fromPEMFile(certificateFile) }
-            configuration.certificateChain = chain.map { .certificate($0) }
-            configuration.privateKey = .privateKey(
-                try Self.reading(privateKeyFile) { try NIOSSLPrivateKey(file: privateKeyFile, format: .pem) }
-            )
+            return try Self.makeContext(configuration, mismatch: nil)
         }
-        return try Self.reading("the TLS settings") { try NIOSSLContext(configuration: configuration) }
+        guard let key = PEMSource(self.privateKeyPEM, or: self.privateKeyFile) else {
+            let kind: String = certificate.path == nil ? "PEM" : "File"
+            throw MQTTError(.invalidConfiguration, "certificate\(kind) requires privateKey\(kind)")
+        }
+        let chain: [NIOSSLCertificate] = try Self.load(certificate, "certificate", ClientPEM.certificates)
+        configuration.certificateChain = chain.map { .certificate($0) }
+        configuration.privateKey = .privateKey(try Self.load(key, "private key", ClientPEM.privateKey))
+        return try Self.makeContext(
+            configuration,
+            mismatch: "the private key in \(key) does not match the first certificate in \(certificate)"
+        )
     }
 
-    private static func isDirectory(_ path: String) -> Bool {
-        // Appending "/." makes the system follow a symbolic link.
-        !path.isEmpty && FileFacts("\(path)/.")?.kind == .directory
-    }
-
-    private static func reading<T>(_ what: String, _ body: () throws -> T) throws(MQTTError) -> T {
+    private static func load<Value>(
+        _ source: PEMSource,
+        _ what: String,
+        _ parse: (PEMSource) throws(AccessFileError) -> Value
+    ) throws(MQTTError) -> Value {
         do {
-            return try body()
+            return try parse(source)
         } catch {
-            throw MQTTError(.invalidConfiguration, "cannot load \(what): \(plainDescription(of: error))")
+            throw MQTTError(.invalidConfiguration, "cannot load \(source.name(as: what)): \(error)")
+        }
+    }
+
+    /// - Parameter mismatch: the message for a private key that does not belong to the certificate.
+    private static func makeContext(
+        _ configuration: TLSConfiguration,
+        mismatch: String?
+    ) throws(MQTTError) -> NIOSSLContext {
+        do {
+            return try NIOSSLContext(configuration: configuration)
+        } catch {
+            if let mismatch, case NIOSSLError.failedToLoadPrivateKey = error {
+                throw MQTTError(.invalidConfiguration, mismatch)
+            }
+            throw MQTTError(.invalidConfiguration, "cannot load the TLS settings: \(plainDescription(of: error))")
         }
     }
 }

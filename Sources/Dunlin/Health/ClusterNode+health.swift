@@ -1,3 +1,4 @@
+import Cluster
 import DunlinBridgeCore
 package import DunlinControl
 import Gossip
@@ -49,17 +50,13 @@ extension ClusterNode {
     func monitorCertificates() {
         for listener in self.configuration.broker.listeners {
             self.certificateFiles.set(
-                certificate: listener.tls?.certificateFile,
-                ca: listener.tls?.authorityFile,
+                certificate: listener.tls?.certificateSource,
+                ca: listener.tls?.authoritySource,
                 of: .listener(listener.name)
             )
         }
-        if let files = self.configuration.linkCertificates {
-            self.certificateFiles.set(
-                certificate: files.certificateFile,
-                ca: files.authorityFile,
-                of: .listener("link")
-            )
+        if let sources = self.configuration.linkCertificates?.sources {
+            self.certificateFiles.set(certificate: sources.certificate, ca: sources.ca, of: .listener("link"))
         }
         self.monitorCertificates(of: self.configuration.bridges)
     }
@@ -68,8 +65,8 @@ extension ClusterNode {
         self.certificateFiles.removeBridges()
         for bridge in bridges where bridge.mayRun(on: self.name) {
             self.certificateFiles.set(
-                certificate: bridge.certificateFile,
-                ca: bridge.authorityFile,
+                certificate: bridge.certificateSource,
+                ca: bridge.authoritySource,
                 of: .bridge(bridge.name)
             )
         }

@@ -79,8 +79,8 @@ public final class Console: Service {
             node.broker.watchFiles("console tokens", [file]) { [weak self] in try self?.readTokens() }
         }
         if let tls = self.state.withLock(\.tls) {
-            node.broker.watchFiles("HTTPS certificate", tls.files) { try tls.reload() }
-            node.certificateFiles.set(certificate: tls.files.first, ca: nil, of: .listener("console"))
+            node.broker.watchCertificates("HTTPS certificate", tls.sources) { try tls.reload() }
+            node.certificateFiles.set(certificate: tls.certificate, ca: nil, of: .listener("console"))
         }
         if let file = self.configuration.passwordFile {
             node.broker.watchFiles("console passwords", [file]) { [weak self] in try self?.readPasswords() }
@@ -142,16 +142,8 @@ public final class Console: Service {
     }
 
     private func readCertificate() throws(ConsoleError) {
-        guard let file = self.configuration.certificateFile, let keyFile = self.configuration.privateKeyFile else {
-            return
-        }
         do throws(TLSFileError) {
-            let tls = try ConsoleTLS(
-                certificateFile: file,
-                privateKeyFile: keyFile,
-                caFile: self.configuration.authorityFile,
-                minimumVersion: self.configuration.minimumTLSVersion
-            )
+            let tls: ConsoleTLS? = try ConsoleTLS(self.configuration)
             self.state.withLock { $0.tls = tls }
         } catch {
             throw ConsoleError(error.description)

@@ -15,6 +15,12 @@ public struct ConsoleConfiguration: Sendable {
     public var privateKeyFile: String?
     /// CA certificates in PEM that supply intermediates that `certificateFile` lacks.
     public var authorityFile: String?
+    /// The certificate and its chain in memory. If set, `certificateFile` is ignored.
+    public var certificatePEM: InMemoryPEM?
+    /// The private key in memory. If set, `privateKeyFile` is ignored.
+    public var privateKeyPEM: InMemoryPEM?
+    /// The CA certificates in memory. If set, `authorityFile` is ignored.
+    public var authorityPEM: InMemoryPEM?
     /// The minimum TLS version for HTTPS clients. Defaults to TLS 1.2.
     public var minimumTLSVersion: BrokerConfiguration.Listener.TLSOptions.Version = .v12
     /// The HTTP clients that need no credentials. Defaults to `.loopback`.

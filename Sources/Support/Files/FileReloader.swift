@@ -9,7 +9,9 @@ import Synchronization
 package final class FileReloader: Sendable {
     private struct Entry: Sendable {
         var name: String
-        var files: [String]
+        /// Where the contents are, for the log.
+        var locations: [String]
+        var currentStamps: @Sendable () -> [FileStamp]
         var stamps: [FileStamp]
         /// A change that the last check found and the next one must confirm.
         var seen: [FileStamp]?
@@ -29,7 +31,23 @@ package final class FileReloader: Sendable {
     ///   - name: what the files contain, for the log, such as "password file".
     ///   - reload: reads all the files and applies their content atomically, or throws and changes nothing.
     package func add(_ name: String, files: [String], reload: @escaping @Sendable () throws -> Void) {
-        let entry = Entry(name: name, files: files, stamps: files.map(FileStamp.init), reload: reload)
+        self.add(name, locations: files, stamps: { files.map(FileStamp.init(path:)) }, reload: reload)
+    }
+
+    /// Adds certificates and keys that have just been read, from files or from memory.
+    package func add(_ name: String, files: [PEMSource], reload: @escaping @Sendable () throws -> Void) {
+        var seen: Set<String> = []
+        let locations: [String] = files.map(\.description).filter { seen.insert($0).inserted }
+        self.add(name, locations: locations, stamps: { files.map(\.stamp) }, reload: reload)
+    }
+
+    private func add(
+        _ name: String,
+        locations: [String],
+        stamps: @escaping @Sendable () -> [FileStamp],
+        reload: @escaping @Sendable () throws -> Void
+    ) {
+        let entry = Entry(name: name, locations: locations, currentStamps: stamps, stamps: stamps(), reload: reload)
         self.entries.withLock { $0.append(entry) }
     }
 
@@ -43,13 +61,13 @@ package final class FileReloader: Sendable {
         self.entries.withLock { entries in
             var errors: [String] = []
             for index in entries.indices {
-                let stamps = entries[index].files.map(FileStamp.init)
+                let stamps = entries[index].currentStamps()
                 let isSettled = stamps == entries[index].seen
                 entries[index].seen = stamps
                 guard always || (isSettled && stamps != entries[index].stamps) else { continue }
                 // Update the stamps even if reloading fails, so that the same error is logged only once.
                 entries[index].stamps = stamps
-                let what = "\(entries[index].name) (\(entries[index].files.joined(separator: ", ")))"
+                let what = "\(entries[index].name) (\(entries[index].locations.joined(separator: ", ")))"
                 do {
                     try entries[index].reload()
                     self.logger.notice("reloaded \(what)")

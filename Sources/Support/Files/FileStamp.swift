@@ -5,10 +5,17 @@ import Foundation
 #endif
 
 /// Tells whether a file was replaced, rewritten or removed, without reading it.
-struct FileStamp: Sendable, Equatable {
+package struct FileStamp: Sendable, Equatable {
     private var inode = ""
     private var size = ""
     private var modified = Date.distantPast
+    private var version: Int = 0
+    private(set) var isRegularFile: Bool = false
+
+    /// The stamp of contents in memory that take the place of a file.
+    init(version: Int) {
+        self.version = version
+    }
 
     /// The file's current stamp. All missing files have the same one.
     init(path: String) {
@@ -20,5 +27,6 @@ struct FileStamp: Sendable, Equatable {
         self.inode = attributes[.systemFileNumber].map { "\($0)" } ?? ""
         self.size = attributes[.size].map { "\($0)" } ?? ""
         self.modified = attributes[.modificationDate] as? Date ?? .distantPast
+        self.isRegularFile = attributes[.type] as? FileAttributeType == .typeRegular
     }
 }

@@ -68,7 +68,7 @@ struct NodeProcess {
         }
         node.certificateFiles.set(
             certificate: nil,
-            ca: self.options.access.service.authTlsCa?.path,
+            ca: self.options.access.service.authTlsCa.map { .file($0.path) },
             of: .authenticationService
         )
         node.onStopRequest { [stopping = self.stopping] in stopping.requestStop() }

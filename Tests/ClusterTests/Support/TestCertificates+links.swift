@@ -1,4 +1,5 @@
 import Cluster
+import LocalBroker
 import TestSupport
 
 extension TestCertificates {
@@ -6,9 +7,9 @@ extension TestCertificates {
     func linkFiles(_ name: String, daysLeft: Double = 10) throws -> LinkCredentials.CertificateFiles {
         let signed = try self.sign(name, daysLeft: daysLeft)
         let files = LinkCredentials.CertificateFiles(
-            certificate: self.path("\(name).pem"),
-            privateKey: self.path("\(name).key"),
-            ca: self.path("\(name)-ca.pem")
+            certificate: .file(self.path("\(name).pem")),
+            privateKey: .file(self.path("\(name).key")),
+            ca: .file(self.path("\(name)-ca.pem"))
         )
         try self.write(signed.certificatePEM, to: "\(name).pem")
         try self.write(signed.keyPEM, to: "\(name).key")

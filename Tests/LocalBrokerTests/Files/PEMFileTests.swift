@@ -59,9 +59,9 @@ struct PEMFileTests {
 
     private static func identity(_ files: TestFiles, _ certificates: String, _ keys: String) throws -> [String?] {
         try TLSFiles.identity(
-            certificateFile: files.write("cert", certificates),
-            privateKeyFile: files.write("key", keys),
-            what: "certificate file"
+            certificate: .file(files.write("cert", certificates)),
+            privateKey: .file(files.write("key", keys)),
+            what: "certificate"
         ).chain.map(PeerCertificate.commonName)
     }
 

@@ -89,13 +89,13 @@ struct SavedFileTests {
             let (own, other) = (try certificates.sign("own"), try TestCertificates.makeCA("other"))
             let ca = try certificates.ca.certificatePEM
             let authorities = "# first\n\(ca)\n# second\n\(try other.certificatePEM)\n"
-            let read = try TLSFiles.certificates(files.write("ca", form.bytes(authorities)), what: "authority file")
+            let read = try TLSFiles.certificates(.file(files.write("ca", form.bytes(authorities))), what: "CA")
             let expected = try [certificates.ca, other].map { try Self.certificate($0) }
             #expect(read == expected)
             let identity = try TLSFiles.identity(
-                certificateFile: files.write("cert", form.bytes(own.certificatePEM + "\n")),
-                privateKeyFile: files.write("key", form.bytes(own.keyPEM + "\n")),
-                what: "certificate file"
+                certificate: .file(files.write("cert", form.bytes(own.certificatePEM + "\n"))),
+                privateKey: .file(files.write("key", form.bytes(own.keyPEM + "\n"))),
+                what: "certificate"
             )
             #expect(identity.chain == [try Self.certificate(own)])
         }

@@ -189,21 +189,21 @@ extension BridgeConfiguration {
     }
 
     private func validateTLS(_ servers: [ServerAddress]) throws(BridgeConfigurationError) {
-        if self.certificateFile != nil, self.privateKeyFile == nil {
+        if self.certificateSource != nil, self.privateKeySource == nil {
             throw self.invalid("tls-cert", "the certificate needs its private key; set tls-key")
         }
-        if self.privateKeyFile != nil, self.certificateFile == nil {
+        if self.privateKeySource != nil, self.certificateSource == nil {
             throw self.invalid("tls-key", "the private key needs its certificate; set tls-cert")
         }
         if let name: String = self.serverName, name.utf8.count > UInt8.max {
             throw self.invalid("tls-name", "the name is too long; use the name in the certificate")
         }
         guard !servers.contains(where: \.isEncrypted) else { return }
-        let settings: [(key: String, value: String?)] = [
-            ("tls-ca", self.authorityFile), ("tls-cert", self.certificateFile), ("tls-name", self.serverName),
-            ("alpn", self.applicationProtocols.first),
+        let settings: [(key: String, isSet: Bool)] = [
+            ("tls-ca", self.authoritySource != nil), ("tls-cert", self.certificateSource != nil),
+            ("tls-name", self.serverName != nil), ("alpn", !self.applicationProtocols.isEmpty),
         ]
-        if let key: String = settings.first(where: { $0.value != nil })?.key {
+        if let key: String = settings.first(where: \.isSet)?.key {
             throw self.invalid(key, "no address uses TLS; use mqtts:// or wss://, or remove this setting")
         }
     }

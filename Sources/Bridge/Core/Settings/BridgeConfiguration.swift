@@ -1,3 +1,5 @@
+public import DunlinFiles
+
 /// The settings of a bridge, which forwards topics between this node and another MQTT broker.
 public struct BridgeConfiguration: Hashable, Sendable {
     /// The MQTT version used with the remote broker.
@@ -51,6 +53,12 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// The client certificate with its chain, in PEM.
     public var certificateFile: String?
     public var privateKeyFile: String?
+    /// The trusted certificate authorities in memory. If set, `authorityFile` is ignored.
+    public var authorityPEM: InMemoryPEM?
+    /// The client certificate with its chain in memory. If set, `certificateFile` is ignored.
+    public var certificatePEM: InMemoryPEM?
+    /// The client certificate's private key in memory. If set, `privateKeyFile` is ignored.
+    public var privateKeyPEM: InMemoryPEM?
     /// The name that the remote certificate must have; nil for the host of the address.
     public var serverName: String?
     /// Protocols offered through ALPN.
@@ -117,6 +125,10 @@ public struct BridgeConfiguration: Hashable, Sendable {
         self.outgoing = outgoing
         self.incoming = incoming
     }
+
+    package var authoritySource: PEMSource? { PEMSource(self.authorityPEM, or: self.authorityFile) }
+    package var certificateSource: PEMSource? { PEMSource(self.certificatePEM, or: self.certificateFile) }
+    package var privateKeySource: PEMSource? { PEMSource(self.privateKeyPEM, or: self.privateKeyFile) }
 }
 
 extension BridgeConfiguration: CustomStringConvertible, CustomReflectable {

@@ -3,52 +3,56 @@ import NIOCore
 import NIOSSL
 import Synchronization
 
-/// The listener's TLS context, from the last files that were read without an error. Thread-safe.
+/// The listener's TLS context, from the last certificate and key that were read without an error. Thread-safe.
 final class ConsoleTLS: Sendable {
-    private let certificateFile: String
-    private let privateKeyFile: String
-    private let caFile: String?
+    let certificate: PEMSource
+    private let privateKey: PEMSource
+    private let ca: PEMSource?
     private let minimumVersion: TLSVersion
     private let context: Mutex<NIOSSLContext>
 
-    /// - Throws: `TLSFileError` if a file cannot be used.
-    init(
-        certificateFile: String,
-        privateKeyFile: String,
-        caFile: String?,
-        minimumVersion: BrokerConfiguration.Listener.TLSOptions.Version
-    ) throws(TLSFileError) {
-        let version: TLSVersion = minimumVersion == .v13 ? .tlsv13 : .tlsv12
+    /// Returns nil if the configuration does not enable HTTPS.
+    ///
+    /// - Throws: `TLSFileError` if the certificate or key cannot be used.
+    init?(_ settings: ConsoleConfiguration) throws(TLSFileError) {
+        guard let certificate = PEMSource(settings.certificatePEM, or: settings.certificateFile),
+            let privateKey = PEMSource(settings.privateKeyPEM, or: settings.privateKeyFile)
+        else {
+            if settings.certificatePEM == nil, settings.privateKeyPEM == nil { return nil }
+            throw TLSFileError("HTTPS requires both certificatePEM and privateKeyPEM")
+        }
+        let ca: PEMSource? = PEMSource(settings.authorityPEM, or: settings.authorityFile)
+        let version: TLSVersion = settings.minimumTLSVersion == .v13 ? .tlsv13 : .tlsv12
         self.minimumVersion = version
-        self.certificateFile = certificateFile
-        self.privateKeyFile = privateKeyFile
-        self.caFile = caFile
-        self.context = Mutex(try Self.read(certificateFile, privateKeyFile, caFile, version))
+        self.certificate = certificate
+        self.privateKey = privateKey
+        self.ca = ca
+        self.context = Mutex(try Self.read(certificate, privateKey, ca, version))
     }
 
-    /// Reloads the certificate and key files. If that throws, the previous TLS context stays in use.
+    /// Reloads the certificate and key. If that throws, the previous TLS context stays in use.
     func reload() throws(TLSFileError) {
-        let new = try Self.read(self.certificateFile, self.privateKeyFile, self.caFile, self.minimumVersion)
+        let new = try Self.read(self.certificate, self.privateKey, self.ca, self.minimumVersion)
         self.context.withLock { $0 = new }
     }
 
-    var files: [String] { [self.certificateFile, self.privateKeyFile, self.caFile].compactMap { $0 } }
+    var sources: [PEMSource] { [self.certificate, self.privateKey, self.ca].compactMap { $0 } }
 
     func makeHandler() -> NIOSSLServerHandler { NIOSSLServerHandler(context: self.context.withLock { $0 }) }
 
     private static func read(
-        _ certificateFile: String,
-        _ privateKeyFile: String,
-        _ caFile: String?,
+        _ certificate: PEMSource,
+        _ privateKey: PEMSource,
+        _ ca: PEMSource?,
         _ minimumVersion: TLSVersion
     ) throws(TLSFileError) -> NIOSSLContext {
         var caCertificates: [NIOSSLCertificate] = []
-        if let caFile { caCertificates = try TLSFiles.certificates(caFile, what: "CA file") }
+        if let ca { caCertificates = try TLSFiles.certificates(ca, what: "CA") }
         let (chain, key) = try TLSFiles.identity(
-            certificateFile: certificateFile,
-            privateKeyFile: privateKeyFile,
+            certificate: certificate,
+            privateKey: privateKey,
             caCertificates: caCertificates,
-            what: "certificate file"
+            what: "certificate"
         )
         var configuration = TLSConfiguration.makeServerConfiguration(
             certificateChain: chain.map { .certificate($0) },
@@ -56,7 +60,7 @@ final class ConsoleTLS: Sendable {
         )
         configuration.minimumTLSVersion = minimumVersion
         configuration.applicationProtocols = ["http/1.1"]
-        return try TLSFiles.makeContext(configuration, certificateFile: certificateFile)
+        return try TLSFiles.makeContext(configuration, certificate: certificate)
     }
 }
 

@@ -1,25 +1,19 @@
 import Dispatch
-import LocalBroker
+package import LocalBroker
 import NIOSSL
 import Synchronization
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
-/// Follows the dates in the certificate and CA files that a node relies on.
+/// Follows the dates in the certificate and CA files that a node relies on, and in their equivalents in memory.
 package final class CertificateFiles: Sendable {
     private struct Source: Hashable {
         var user: CertificateUse.User
         var role: CertificateUse.Role
-        var path: String
+        var location: PEMSource
     }
 
     private struct State {
         var sources: [Source] = []
-        var contents: [Source: (modified: Date, uses: [CertificateUse])] = [:]
+        var contents: [Source: (stamp: FileStamp, uses: [CertificateUse])] = [:]
         var isReading: Bool = false
     }
 
@@ -33,17 +27,17 @@ package final class CertificateFiles: Sendable {
     /// The certificates in all files. A file that several listeners or bridges use is attributed to the first of them.
     var uses: [CertificateUse] {
         self.state.withLock { state in
-            var paths: Set<String> = []
-            return state.sources.filter { paths.insert($0.path).inserted }.flatMap { state.contents[$0]?.uses ?? [] }
+            var seen: Set<PEMSource> = []
+            return state.sources.filter { seen.insert($0.location).inserted }.flatMap { state.contents[$0]?.uses ?? [] }
         }
     }
 
     /// Replaces the files of one listener, bridge or authentication service.
-    package func set(certificate: String?, ca: String?, of user: CertificateUse.User) {
+    package func set(certificate: PEMSource?, ca: PEMSource?, of user: CertificateUse.User) {
         self.state.withLock { state in
             state.sources.removeAll { $0.user == user }
-            if let certificate { state.sources.append(Source(user: user, role: .own, path: certificate)) }
-            if let ca { state.sources.append(Source(user: user, role: .ca, path: ca)) }
+            if let certificate { state.sources.append(Source(user: user, role: .own, location: certificate)) }
+            if let ca { state.sources.append(Source(user: user, role: .ca, location: ca)) }
         }
     }
 
@@ -59,18 +53,20 @@ package final class CertificateFiles: Sendable {
         guard !sources.isEmpty else { return }
         await BlockingWork.run(on: self.queue, waiting: .milliseconds(500)) {
             for source in sources { self.refresh(source) }
-            self.state.withLock { $0.isReading = false }
+            self.state.withLock { state in
+                state.isReading = false
+                // A source in memory may contain a key, which must not outlive its use.
+                state.contents = state.contents.filter { [current = Set(state.sources)] in current.contains($0.key) }
+            }
         }
     }
 
     /// Reads a file if it has changed. An unreadable file keeps its last dates, and the component that uses it reports
     /// the error.
     private func refresh(_ source: Source) {
-        let path: String = URL(filePath: source.path).resolvingSymlinksInPath().path
-        guard let facts: [FileAttributeKey: Any] = try? FileManager.default.attributesOfItem(atPath: path),
-            facts[.type] as? FileAttributeType == .typeRegular, let date = facts[.modificationDate] as? Date,
-            self.state.withLock({ $0.contents[source]?.modified }) != date,
-            let certificates: [NIOSSLCertificate] = try? TLSFiles.certificates(path, what: "certificate file")
+        let stamp: FileStamp = source.location.stamp
+        guard self.state.withLock({ $0.contents[source]?.stamp }) != stamp, source.location.isRereadable,
+            let certificates: [NIOSSLCertificate] = try? TLSFiles.certificates(source.location, what: "certificate")
         else { return }
         // A renewed certificate can be in the same file as its predecessor.
         var subjects: Set<String?> = []
@@ -83,6 +79,6 @@ package final class CertificateFiles: Sendable {
             uses.append(CertificateUse(source.user, source.role, validity: validity, commonName: names?.commonName))
         }
         if uses.count > Self.privateCAsMax { uses = [uses[0]] }
-        self.state.withLock { [uses] in $0.contents[source] = (date, uses) }
+        self.state.withLock { [uses] in $0.contents[source] = (stamp, uses) }
     }
 }

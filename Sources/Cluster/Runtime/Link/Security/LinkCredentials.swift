@@ -95,21 +95,21 @@ package struct LinkCredentials: Sendable {
 
     // MARK: Certificates
 
-    /// The files of a node's certificate for links, in PEM.
+    /// The PEM files of a node's certificate for links, or their equivalents in memory.
     package struct CertificateFiles: Hashable, Sendable {
         /// The node's certificate and its chain, and the key that belongs to it.
-        package var certificate: String
-        package var privateKey: String
+        package var certificate: PEMSource
+        package var privateKey: PEMSource
         /// The certificate authorities, which must sign certificates only for this cluster's nodes.
-        package var ca: String
+        package var ca: PEMSource
 
-        package init(certificate: String, privateKey: String, ca: String) {
+        package init(certificate: PEMSource, privateKey: PEMSource, ca: PEMSource) {
             self.certificate = certificate
             self.privateKey = privateKey
             self.ca = ca
         }
 
-        package var all: [String] { [self.certificate, self.privateKey, self.ca] }
+        package var all: [PEMSource] { [self.certificate, self.privateKey, self.ca] }
     }
 
     /// Credentials from certificates. Each end presents one that the certificate authority has signed.
@@ -117,13 +117,13 @@ package struct LinkCredentials: Sendable {
     /// Reads files, which blocks.
     package init(certificates files: CertificateFiles) throws(TLSFileError) {
         let identity = try TLSFiles.identity(
-            certificateFile: files.certificate,
-            privateKeyFile: files.privateKey,
-            what: "link certificate file"
+            certificate: files.certificate,
+            privateKey: files.privateKey,
+            what: "link certificate"
         )
         let chain = identity.chain.map(NIOSSLCertificateSource.certificate)
         let key = NIOSSLPrivateKeySource.privateKey(identity.key)
-        let caCertificates = try TLSFiles.certificates(files.ca, what: "link CA file")
+        let caCertificates = try TLSFiles.certificates(files.ca, what: "link CA")
         func makeContext(_ basis: TLSConfiguration) throws(TLSFileError) -> NIOSSLContext {
             var configuration = basis
             configuration.certificateChain = chain
@@ -134,7 +134,7 @@ package struct LinkCredentials: Sendable {
             // certificate authority is enough.
             configuration.certificateVerification = .noHostnameVerification
             configuration.shutdownTimeout = Self.shutdownTimeout
-            return try TLSFiles.makeContext(configuration, certificateFile: files.certificate)
+            return try TLSFiles.makeContext(configuration, certificate: files.certificate)
         }
         let acceptorContext = try makeContext(.makeServerConfiguration(certificateChain: chain, privateKey: key))
         let opening = Opening(context: try makeContext(.makeClientConfiguration()), name: "certificate")

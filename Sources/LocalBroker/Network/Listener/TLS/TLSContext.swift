@@ -31,10 +31,10 @@ final class TLSContext: Sendable {
         self.state.withLock { $0 = new }
     }
 
-    /// The paths of the certificate, key, CA and revocation files that are configured.
-    var files: [String] {
-        [self.options.certificateFile, self.options.privateKeyFile]
-            + [self.options.authorityFile, self.options.revocationFile].compactMap { $0 }
+    /// The sources of the certificate, key, CAs and revocation lists that are configured.
+    var files: [PEMSource] {
+        [self.options.certificateSource, self.options.privateKeySource]
+            + [self.options.authoritySource, self.options.revocationFile.map(PEMSource.file)].compactMap { $0 }
     }
 
     /// When the broker's certificate expires, in seconds since the Unix epoch.
@@ -63,10 +63,10 @@ final class TLSContext: Sendable {
     /// Logs problems that do not prevent the use of the files.
     func logWarnings(nowSeconds: Int, logger: Logger) {
         for warning in self.revoked?.warnings(nowSeconds: nowSeconds) ?? [] { logger.warning("\(warning)") }
-        if self.options.clientCertificates == .none, let file: String = self.options.authorityFile {
+        if self.options.clientCertificates == .none, let source: PEMSource = self.options.authoritySource {
             logger.info(
                 """
-                the CA file \(file) only completes the server's chain; clients are not asked for certificates \
+                \(source.name(as: "CA")) only completes the server's chain; clients are not asked for certificates \
                 (setting: --tls-client-certificates)
                 """
             )
@@ -74,7 +74,7 @@ final class TLSContext: Sendable {
         guard self.expirySeconds <= nowSeconds else { return }
         logger.warning(
             """
-            the certificate in \(self.options.certificateFile) has expired; clients that verify it cannot connect; \
+            the certificate in \(self.options.certificateSource) has expired; clients that verify it cannot connect; \
             renew it
             """
         )
@@ -104,12 +104,12 @@ final class TLSContext: Sendable {
         isWebSocket: Bool
     ) throws(TLSFileError) -> State {
         var authorities: [NIOSSLCertificate] = []
-        if let file: String = options.authorityFile { authorities = try TLSFiles.certificates(file, what: "CA file") }
+        if let source = options.authoritySource { authorities = try TLSFiles.certificates(source, what: "CA") }
         let (chain, key) = try TLSFiles.identity(
-            certificateFile: options.certificateFile,
-            privateKeyFile: options.privateKeyFile,
+            certificate: options.certificateSource,
+            privateKey: options.privateKeySource,
             caCertificates: authorities,
-            what: "certificate file"
+            what: "certificate"
         )
         var configuration = TLSConfiguration.makeServerConfiguration(
             certificateChain: chain.map { .certificate($0) },
@@ -121,7 +121,8 @@ final class TLSContext: Sendable {
         configuration.shutdownTimeout = .seconds(2)
         if options.clientCertificates != .none {
             guard !authorities.isEmpty else {
-                throw TLSFileError("verifying client certificates requires a CA file")
+                let setting: String = options.certificatePEM == nil ? "a CA file" : "authorityPEM or authorityFile"
+                throw TLSFileError("verifying client certificates requires \(setting)")
             }
             configuration.trustRoots = .certificates(authorities)
             configuration.certificateVerification =
@@ -129,7 +130,7 @@ final class TLSContext: Sendable {
             configuration.sendCANameList = true
         }
         let expiry = chain.first.map { Int($0.notValidAfter) } ?? 0
-        let context = try TLSFiles.makeContext(configuration, certificateFile: options.certificateFile)
+        let context = try TLSFiles.makeContext(configuration, certificate: options.certificateSource)
         var state = State(context: context, expirySeconds: expiry, authorities: authorities)
         if let file = options.revocationFile {
             let signers: [PeerCertificate] = authorities.compactMap { PeerCertificate($0) }

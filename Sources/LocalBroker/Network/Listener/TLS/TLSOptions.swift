@@ -1,7 +1,7 @@
 extension BrokerConfiguration.Listener {
     /// The listener's certificate and the requirements for client certificates. The files are read at startup, and
     /// again when they change or on `Broker.reload()`. If a reloaded file is invalid, the error is logged and the
-    /// previous content stays in use.
+    /// previous content stays in use. The same applies to an `InMemoryPEM`.
     public struct TLSOptions: Sendable {
         /// Whether clients need a certificate.
         public enum ClientCertificates: Sendable {
@@ -25,6 +25,12 @@ extension BrokerConfiguration.Listener {
         public var privateKeyFile: String
         /// CA certificates in PEM. They verify clients and supply intermediates that `certificateFile` lacks.
         public var authorityFile: String?
+        /// The certificate and its chain in memory. If set, `certificateFile` is ignored.
+        public var certificatePEM: InMemoryPEM?
+        /// The private key in memory. If set, `privateKeyFile` is ignored.
+        public var privateKeyPEM: InMemoryPEM?
+        /// The CA certificates in memory. If set, `authorityFile` is ignored.
+        public var authorityPEM: InMemoryPEM?
         public var clientCertificates: ClientCertificates
         /// Whether the common name of a client's valid certificate is its user name, in place of the one in CONNECT.
         public var userNameFromCertificate: Bool
@@ -58,5 +64,22 @@ extension BrokerConfiguration.Listener {
             self.userNameFromCertificate = userNameFromCertificate
             self.minimumVersion = minimumVersion
         }
+
+        /// Creates TLS options with a certificate and private key in memory. Their paths are empty.
+        public init(
+            certificatePEM: InMemoryPEM,
+            privateKeyPEM: InMemoryPEM,
+            authorityPEM: InMemoryPEM? = nil,
+            clientCertificates: ClientCertificates = .none
+        ) {
+            self.init(certificateFile: "", privateKeyFile: "", clientCertificates: clientCertificates)
+            self.certificatePEM = certificatePEM
+            self.privateKeyPEM = privateKeyPEM
+            self.authorityPEM = authorityPEM
+        }
+
+        package var certificateSource: PEMSource { PEMSource(self.certificatePEM, or: self.certificateFile) }
+        package var privateKeySource: PEMSource { PEMSource(self.privateKeyPEM, or: self.privateKeyFile) }
+        package var authoritySource: PEMSource? { PEMSource(self.authorityPEM, or: self.authorityFile) }
     }
 }
