@@ -27,6 +27,12 @@ package struct AddressRange: Hashable, Sendable, CustomStringConvertible {
         self.prefixLength = length
     }
 
+    /// - Parameter address: 4 or 16 bytes in network order.
+    package func contains(_ address: [UInt8]) -> Bool {
+        guard let host = AddressRange(bytes: address, prefixLength: address.count * 8) else { return false }
+        return AddressRange(bytes: host.bytes, prefixLength: self.prefixLength) == self
+    }
+
     /// The canonical text (RFC 5952). A single address has no prefix length.
     package var description: String {
         let address: String =

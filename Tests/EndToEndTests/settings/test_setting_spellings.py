@@ -11,6 +11,7 @@ SPELLINGS = [
     ("join", "a,b:7000, [::1]:7946", "a, b:7000, [::1]:7946"),
     ("protocol-version", "3.1.1,5", "3.1.1, 5"),
     ("ws-origin", "https://a.example,https://b.example", "https://a.example, https://b.example"),
+    ("ws-trusted-proxy", "10.0.0.4,fd00::/64", "10.0.0.4, fd00::/64"),
     ("jwt-key-file", "/A,b", "/A,b"),
     ("log-level", "WARN", "warning"),
     ("log-format", "JSON", "json"),

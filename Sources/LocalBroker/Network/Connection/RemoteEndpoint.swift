@@ -5,7 +5,8 @@ import Support
 struct RemoteEndpoint {
     /// The socket's remote address, or the one that a proxy names.
     private(set) var address: SocketAddress?
-    /// The address was reported by a proxy that itself has a public address.
+    /// The address must not count as private: it was reported by a proxy that itself has a public address, or it is
+    /// that of a proxy which did not name its client.
     private(set) var isBehindPublicProxy: Bool = false
     /// The common name in the client's verified certificate, or its whole subject if the listener asks for that.
     private(set) var certificateName: String?
@@ -21,6 +22,12 @@ struct RemoteEndpoint {
         guard let source else { return }
         self.isBehindPublicProxy = !AddressRule.isPrivate(self.address)
         self.address = source
+    }
+
+    /// Applies `X-Forwarded-For`, which is read after any PROXY protocol header.
+    mutating func onForwarded(_ client: TrustedProxies.Client) {
+        if client.isBehindPublicProxy || !client.isNamed { self.isBehindPublicProxy = true }
+        self.address = client.address
     }
 
     mutating func onHandshake(_ certificate: PeerCertificate?, usesWholeSubject: Bool) {

@@ -36,7 +36,7 @@ extension Broker {
             let context = try? ListenerContext(
                 listener,
                 of: self.shared.configuration,
-                isPaced: true,
+                isForConsole: true,
                 isForAdministrator: forAdministrator
             ),
             let shard = self.shards.randomElement(), socketpair(AF_UNIX, type, 0, &ends) == 0

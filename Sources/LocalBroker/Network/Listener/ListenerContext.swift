@@ -1,4 +1,5 @@
 import NIOCore
+import NIOHTTP1
 import NIOSSL
 import Protocol
 import Synchronization
@@ -21,7 +22,9 @@ final class ListenerContext: Sendable {
     /// The largest first packet, in bytes.
     let connectSizeMax: Int
     /// Whether messages are collected and written every `Connection.pace`, instead of at the end of each tick.
-    let isPaced: Bool
+    var isPaced: Bool { self.isForConsole }
+    /// Whether the connections arrive through the web console's port.
+    let isForConsole: Bool
     /// The web console has authenticated this host's administrator, who needs no MQTT credentials.
     let isForAdministrator: Bool
     /// Whether no handler is between the socket and `Connection`, which then receives the socket's reads directly.
@@ -37,11 +40,11 @@ final class ListenerContext: Sendable {
     init(
         _ configuration: BrokerConfiguration.Listener,
         of broker: BrokerConfiguration,
-        isPaced: Bool = false,
+        isForConsole: Bool = false,
         isForAdministrator: Bool = false,
         bridgeName: String? = nil
     ) throws(TLSFileError) {
-        self.isPaced = isPaced
+        self.isForConsole = isForConsole
         self.isForAdministrator = isForAdministrator
         self.bridgeName = bridgeName
         self.configuration = configuration
@@ -90,7 +93,8 @@ final class ListenerContext: Sendable {
                 path: options.path,
                 origins: self.origins,
                 shard: shard,
-                payloadMax: self.webSocketPayloadMax
+                payloadMax: self.webSocketPayloadMax,
+                onHeaders: shard.shared.access.trustedProxies.isEmpty ? nil : { connection.onWebSocketRequest($0) }
             )
             try pipeline.addHandler(handler)
         }

@@ -36,6 +36,13 @@ public struct AccessConfiguration: Sendable {
     ///
     /// Further clients are refused with 0x89 (Server busy), and further authorization requests are denied.
     public var maximumPendingDecisions = 500
+    /// The IP addresses and networks of HTTP proxies, such as `10.0.0.5` or `fd00::/64`, whose `X-Forwarded-For` header
+    /// gives the address of a WebSocket client. Defaults to none.
+    ///
+    /// The client's address is the rightmost entry that is not a trusted proxy. Bans, limits, logs, hooks and the rule
+    /// for private addresses use it. If that entry is missing or invalid, the client has the proxy's address and counts
+    /// as public. A proxy on a Unix socket counts as `127.0.0.1`. An invalid value keeps the broker from starting.
+    public var trustedProxies: [String] = []
     /// Checks the credentials of users that neither the directory nor the password file has.
     package var service: (any AuthenticationService)?
     var decisionTimer = DecisionTimer()

@@ -22,6 +22,7 @@ final class AccessControl: Sendable {
     let tokens: TokenVerifier?
     /// Whether clients from public addresses are accepted even though no authentication is configured.
     let allowsPublicAddresses: Bool
+    let trustedProxies: TrustedProxies
     let state: Mutex<State>
     let verifiedPasswords = VerifiedPasswords()
     let refusedPasswords = RefusedPasswords()
@@ -49,6 +50,7 @@ final class AccessControl: Sendable {
         let key = (0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let access = configuration.access
         self.isSparkplugAware = configuration.isSparkplugAware
+        self.trustedProxies = try TrustedProxies(access.trustedProxies)
         var state = State()
         let listeners: ListenerAccess = ListenerAccess(configuration)
         for path in listeners.passwordPaths {

@@ -1,3 +1,4 @@
+import LocalBroker
 import NIOCore
 import NIOHTTP1
 
@@ -32,6 +33,10 @@ struct ConsoleUpgradeRequest: Sendable {
         text += "GET /mqtt HTTP/1.1\r\n"
         for (name, value) in self.request.headers where !Self.ownFields.contains(name.lowercased()) {
             text += "\(name): \(value)\r\n"
+        }
+        // Without this header, the broker would take a proxy that does not name its client for a direct client.
+        if self.request.forwarding != nil, !self.request.headers.contains(name: TrustedProxies.header) {
+            text += "\(TrustedProxies.header): unknown\r\n"
         }
         return text + "Sec-WebSocket-Protocol: mqtt\r\n\r\n"
     }

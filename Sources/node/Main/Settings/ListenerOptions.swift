@@ -98,7 +98,7 @@ struct MQTTSListenerOptions: OptionsWithTraits {
 
 /// MQTT over WebSocket.
 struct WSListenerOptions: OptionsWithTraits {
-    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.wsAnonymous])
+    static let traits: SettingTraits = SettingTraits(CodingKeys.self, sameOnAllNodes: [.wsAnonymous, .wsTrustedProxy])
 
     @Option(
         help: ArgumentHelp("Port for MQTT over WebSocket; 0 picks a free port, off disables it.", valueName: "port")
@@ -132,6 +132,14 @@ struct WSListenerOptions: OptionsWithTraits {
         )
     )
     var wsOrigin: [String] = []
+
+    @Option(
+        help: ArgumentHelp(
+            "IP address or network of a proxy whose X-Forwarded-For header gives a WebSocket client's address. Repeatable.",
+            valueName: "address"
+        )
+    )
+    var wsTrustedProxy: [ProxyAddress] = []
 
     var settings: ListenerSettings {
         ListenerSettings(

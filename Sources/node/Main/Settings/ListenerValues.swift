@@ -32,3 +32,17 @@ enum ListenerIPVersion: String, SettingValue, CaseIterable {
         return host.allSatisfy({ $0.isNumber || $0 == "." }) ? ListenerIPVersion.v4 : nil
     }
 }
+
+/// A value of `--ws-trusted-proxy`.
+struct ProxyAddress: SettingValue {
+    static let valid: String = TrustedProxies.valid
+
+    let text: String
+
+    init?(argument: String) {
+        guard AddressRange(argument) != nil else { return nil }
+        self.text = argument
+    }
+
+    var defaultValueDescription: String { self.text }
+}

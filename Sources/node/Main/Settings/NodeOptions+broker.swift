@@ -15,6 +15,7 @@ extension NodeOptions {
         self.mqtt.apply(to: &configuration)
         self.limits.apply(to: &configuration)
         self.access.apply(to: &configuration)
+        configuration.access.trustedProxies = self.wsListener.wsTrustedProxy.map(\.text)
         self.storage.apply(to: &configuration)
         configuration.systemIntervalSeconds = self.output.sysInterval
         configuration.publishesClientEvents = self.output.clientEvents

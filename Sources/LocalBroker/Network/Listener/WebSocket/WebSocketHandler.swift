@@ -1,4 +1,5 @@
 import NIOCore
+import NIOHTTP1
 
 /// Carries MQTT over a WebSocket: responds to the opening request, takes payloads out of frames, and sends each flush
 /// as one frame. [RFC 6455, MQTT 6]
@@ -29,6 +30,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private let path: String
     private let origins: WebSocketOrigins
     private let shard: Shard
+    private var onHeaders: ((HTTPHeaders) -> Void)?
     private var decoder: WebSocketDecoder
     private var phase = Phase.opening
     private var closeCode = WebSocketCloseCode.normal
@@ -36,7 +38,15 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private var owedPong: ByteBuffer?
     private var context: ChannelHandlerContext?
 
-    init(path: String, origins: WebSocketOrigins, shard: Shard, payloadMax: Int) {
+    /// - Parameter onHeaders: called with the headers of the opening request, before it is accepted or refused.
+    init(
+        path: String,
+        origins: WebSocketOrigins,
+        shard: Shard,
+        payloadMax: Int,
+        onHeaders: ((HTTPHeaders) -> Void)? = nil
+    ) {
+        self.onHeaders = onHeaders
         self.path = path
         self.origins = origins
         self.shard = shard
@@ -49,6 +59,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             path: self.path,
             origins: self.origins,
             mayBuffer: { bytes in self.mayBuffer(bytes) },
+            onHeaders: self.onHeaders.take(),
             onDecision: { decision, rest in self.onRequest(decision, rest: rest) }
         )
         do {

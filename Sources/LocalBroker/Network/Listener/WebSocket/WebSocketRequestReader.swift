@@ -15,6 +15,7 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
     private let path: String
     private let origins: WebSocketOrigins
     private let mayBuffer: (_ bytes: Int) -> Bool
+    private let onHeaders: ((HTTPHeaders) -> Void)?
     private let onDecision: (WebSocketRequest.Decision, _ rest: ByteBuffer) -> Void
     private let decoder: HTTPRequestDecoder = HTTPRequestDecoder(leftOverBytesStrategy: .dropBytes)
     private let collector: RequestHeadCollector = RequestHeadCollector()
@@ -23,16 +24,19 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
 
     /// - Parameters:
     ///   - mayBuffer: whether an incomplete request of this size may be kept in memory.
+    ///   - onHeaders: called before `onDecision`, if the request's headers could be parsed.
     ///   - onDecision: called at most once, with the bytes that followed the request.
     init(
         path: String,
         origins: WebSocketOrigins,
         mayBuffer: @escaping (_ bytes: Int) -> Bool,
+        onHeaders: ((HTTPHeaders) -> Void)? = nil,
         onDecision: @escaping (WebSocketRequest.Decision, _ rest: ByteBuffer) -> Void
     ) {
         self.path = path
         self.origins = origins
         self.mayBuffer = mayBuffer
+        self.onHeaders = onHeaders
         self.onDecision = onDecision
     }
 
@@ -57,6 +61,7 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
         self.received.writeBytes(bytes.dropFirst(room))
         context.pipeline.syncOperations.removeHandler(self.collector, promise: nil)
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
+        if let head = self.collector.head { self.onHeaders?(head.headers) }
         self.onDecision(decision, self.received)
     }
 
