@@ -1,4 +1,5 @@
 import LocalBroker
+import Support
 import Testing
 
 @testable import DunlinFiles
@@ -50,9 +51,9 @@ struct ConfigurationFileTests {
             ("gossip-port: 1\ngossip:\n  port: 2", "f line 3: gossip-port is already set on line 1"),
             ("mqtt-port: [1, 2]", "f line 1: mqtt-port takes one value"),
             ("mqtt-port: {a: 1}", "f line 1: mqtt-port takes one value"),
-            ("join: {a: 1}", "f line 1: join takes a list of strings"),
-            ("join: [a, [b]]", "f line 1: join takes a list of strings"),
-            ("join: [a, ~]", "f line 1: join takes a list of strings"),
+            ("join: {a: 1}", "f line 1: join takes a list of strings; each is \(HostPort.valid)"),
+            ("join: [a, [b]]", "f line 1: join takes a list of strings; each is \(HostPort.valid)"),
+            ("join: [a, ~]", "f line 1: join takes a list of strings; each is \(HostPort.valid)"),
             ("allow-public: maybe", "f line 1: allow-public: 'maybe' is not valid; expected true or false"),
             (
                 "config: other.yaml",

@@ -47,7 +47,9 @@ struct RemoteRetained {
                 isImported = local.isImportedValue()
                 isUnchanged = local.payload.elementsEqual(message.payload)
             }
-            if difference > Self.expiryToleranceMilliseconds { isUnchanged = false }
+            // A default expiry is not a change. Publishing the value again would also restart the interval.
+            let hasDefaultExpiry: Bool = expiry != 0 && queue.shard.delivery.ingress?.rules.lifetime(of: message) != nil
+            if difference > Self.expiryToleranceMilliseconds, !hasDefaultExpiry { isUnchanged = false }
         }
         guard !isFromRemote, self.outgoingFilters.contains(where: message.matches) else { return !isUnchanged }
         let isQueued: Bool = self.queuedTopics.contains(StableHash.hash(message.topic))

@@ -73,7 +73,7 @@ struct IncomingFlow {
             // message.
             topicAlias: isStored ? 1 : 0
         )
-        let size: Int = self.rewriter.size(of: view, with: header)
+        let size: Int = self.rewriter.fit(view, with: header, within: self.packetSize)
         guard self.rewriter.hasValidTopic, size <= self.packetSize else {
             let reason: String = self.rewriter.hasValidTopic ? Self.tooLarge : "the local topic is empty or too long"
             effects.reject(topic: bytes.extracting(view.topic), size: size, reason: reason)

@@ -186,7 +186,7 @@ struct OutgoingFlow {
             packetID: view.packetID,
             messageExpiryInterval: view.messageExpiryInterval
         )
-        let size: Int = self.rewriter.size(of: view, with: header)
+        let size: Int = self.rewriter.fit(view, with: header, within: self.limits.packetSize)
         let isRepeated: Bool = view.retain && view.qos == .atMostOnce
         let trial: NIODeadline? =
             isRepeated ? effects.memory.refusals.trialTime(of: .retained(self.rewriter.topic)) : nil

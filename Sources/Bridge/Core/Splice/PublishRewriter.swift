@@ -31,7 +31,18 @@ struct PublishRewriter {
         if let added { self.properties.writeBytes(added) }
     }
 
-    func size(of view: PublishView, with header: PublishHeader) -> Int {
+    /// Removes the message's stamp if the packet would exceed `limit`, and returns the packet's size.
+    mutating func fit(_ view: PublishView, with header: PublishHeader, within limit: Int) -> Int {
+        let size: Int = self.size(of: view, with: header)
+        guard size > limit else { return size }
+        var others: ByteBuffer = ByteBuffer()
+        // The pointer is used only for the copy.
+        _ = self.properties.withUnsafeReadableBytes { ArrivalStamp.copyOthers(from: $0, to: &others) }
+        self.properties = others
+        return self.size(of: view, with: header)
+    }
+
+    private func size(of view: PublishView, with header: PublishHeader) -> Int {
         header.encodedLength(
             topicLength: self.topic.count,
             propertiesLength: self.properties.readableBytes,

@@ -234,7 +234,9 @@ extension Connection {
             }
             decision.record.withUnsafeReadableBytes { record in
                 guard let message = self.publishable(record, ClientID(text: access.clientID)) else { return }
-                self.delivery.publish(message)
+                self.delivery.withIngressRules(message, clientID: access.clientID, userName: access.userName) {
+                    _ = self.delivery.publish($0)
+                }
             }
         }
     }

@@ -91,6 +91,8 @@ extension Delivery {
         records.withUnsafeReadableBytes { records in
             var result = LocalOutcome()
             let context = PublishContext(connection: FanOut.Origin.application)
+            // Imported messages keep the expiry and the stamp that they had.
+            let ingress: Ingress? = self.ingress.flatMap { publisher.clientID.text == MessageView.importer ? nil : $0 }
             while result.bytes < records.count, result.cost < budget, !self.local.isStalled {
                 guard let message = MessageRecord.next(in: records, at: &result.bytes) else {
                     preconditionFailure("the application's messages are records that this process wrote")
@@ -101,7 +103,10 @@ extension Delivery {
                     result.refusal = refusal == .queueFull ? .queueFull : .unstored
                     break
                 }
-                let outcome = self.publish(message, publisher: publisher, context)
+                let outcome =
+                    ingress?.apply(to: message, clientID: publisher.clientID.text, userName: nil, on: self.shard) {
+                        self.publish($0, publisher: publisher, context)
+                    } ?? self.publish(message, publisher: publisher, context)
                 if message.qos != .atMostOnce {
                     result.awaits.storage = result.awaits.storage || outcome.awaits.storage
                     result.awaits.peers = result.awaits.peers || outcome.awaits.peers
@@ -158,7 +163,9 @@ extension Delivery {
                 retainAsPublished: false,
                 subscriptionIdentifier: 0
             )
-            self.deliverAllowed(message, to: session, receiver: receiver, isShared: false, &context)
+            self.withIngressRules(message, clientID: nil) {
+                self.deliverAllowed($0, to: session, receiver: receiver, isShared: false, &context)
+            }
             isStored = message.qos != .atMostOnce && session.state.storedNumber != 0
         }
         self.shard.flushes.flushOverdue()

@@ -106,6 +106,12 @@ struct TopicLimits {
     }
 }
 
+extension BrokerConfiguration {
+    /// The maximum size of a message that the broker creates or enlarges. It stays 64 bytes below the largest packet
+    /// size, because a record is a few bytes larger than its packet but has the same size limit.
+    var maximumMessageSize: Int { min(self.maximumPacketSize, FrameScanner.packetSizeMax - 64) }
+}
+
 extension BrokerShared {
     var topicLimits: TopicLimits {
         self.current.withLock {
@@ -115,9 +121,7 @@ extension BrokerShared {
 
     func localEncoder(for publisher: String = "") -> LocalEncoder {
         LocalEncoder(
-            // Stay 64 bytes below the largest packet size, because a record is a few bytes larger than its packet but
-            // has the same size limit.
-            maximumPacketSize: min(self.configuration.maximumPacketSize, FrameScanner.packetSizeMax - 64),
+            maximumPacketSize: self.configuration.maximumMessageSize,
             topics: self.topicLimits,
             clock: self.clock,
             disallowedTopics: self.disallowedTopics,

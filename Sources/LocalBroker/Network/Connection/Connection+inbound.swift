@@ -204,6 +204,20 @@ extension Connection {
     /// Routes and acknowledges a message that may be published.
     @inline(__always)
     func deliver(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
+        guard self.delivery.ingress == nil else { return self.deliverWithIngressRules(message, packet, session) }
+        self.route(message, packet, session)
+    }
+
+    @inline(never)
+    private func deliverWithIngressRules(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
+        self.delivery.withIngressRules(message, clientID: session.clientID.text, userName: self.clientAccess?.userName)
+        {
+            self.route($0, packet, session)
+        }
+    }
+
+    @inline(__always)
+    private func route(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
         switch packet.qos {
         case .atMostOnce:
             self.delivery.publish(message, from: self, publisher: session)

@@ -3,11 +3,15 @@ import Protocol
 
 /// Sends messages to a client.
 extension Connection {
-    /// Sends a message that is encoded already, with a payload of `payloadCount` bytes.
-    func send(encoded bytes: UnsafeRawBufferPointer, payloadCount: Int) {
+    /// Sends a QoS 0 message that is encoded already.
+    func send(encoded bytes: UnsafeRawBufferPointer, of message: MessageView) {
         // If a message is larger than MQTT allows, nothing was encoded.
-        guard self.accepts(bytes.isEmpty ? .max : bytes.count) else { return }
-        self.countSent(payloadCount)
+        guard !bytes.isEmpty, bytes.count <= self.maximumPacketSize else {
+            self.sendChanged(message, PublishHeader(version: self.version, qos: .atMostOnce)) { self.accepts($0) }
+            return
+        }
+        guard self.accepts(bytes.count) else { return }
+        self.countSent(message.payload.count)
         self.append { $0.writeBytes(bytes) }
     }
 
@@ -34,17 +38,19 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: subscriptionIdentifier
         )
-        guard !self.topics.changesOutgoing else {
+        guard !self.topics.changesOutgoing, case let size = header.encodedLength(of: message),
+            size <= self.maximumPacketSize
+        else {
             self.sendChanged(message, header) { self.accepts($0) }
             return
         }
-        guard self.accepts(header.encodedLength(of: message)) else { return }
+        guard self.accepts(size) else { return }
         self.countSent(message.payload.count)
         self.append { header.encode(message, into: &$0) }
     }
 
-    /// Sends a message to a client that uses topic aliases or has a mount point, if `isRight` accepts its size. Returns
-    /// whether it was sent.
+    /// Sends a message that may need a topic alias, or the removal of a mount point or a stamp, if `isRight` accepts
+    /// its size. Returns whether it was sent.
     @discardableResult
     private func sendChanged(
         _ message: MessageView,
@@ -54,11 +60,35 @@ extension Connection {
         guard let message = self.topics.unmounted(message) else { return false }
         var header = header
         let outgoing = self.topics.withAlias(message, &header)
-        guard isRight(header.encodedLength(of: outgoing)) else { return false }
-        self.countSent(message.payload.count)
-        self.append { header.encode(outgoing, into: &$0) }
-        self.topics.onSent(outgoing, header)
+        let size = header.encodedLength(of: outgoing)
+        guard size <= self.maximumPacketSize else { return self.sendWithoutStamp(outgoing, header, if: isRight) }
+        guard isRight(size) else { return false }
+        self.appendChanged(outgoing, header)
         return true
+    }
+
+    @inline(never)
+    private func sendWithoutStamp(
+        _ message: MessageView,
+        _ header: PublishHeader,
+        if isRight: (_ size: Int) -> Bool
+    ) -> Bool {
+        var properties = ByteBuffer()
+        ArrivalStamp.copyOthers(from: message.properties, to: &properties)
+        return properties.withUnsafeReadableBytes {
+            var message = message
+            message.properties = $0
+            guard isRight(header.encodedLength(of: message)) else { return false }
+            self.appendChanged(message, header)
+            return true
+        }
+    }
+
+    @inline(__always)
+    private func appendChanged(_ message: MessageView, _ header: PublishHeader) {
+        self.countSent(message.payload.count)
+        self.append { header.encode(message, into: &$0) }
+        self.topics.onSent(message, header)
     }
 
     @inline(__always)
@@ -302,10 +332,9 @@ extension Connection {
     }
 
     private func sendIfAccepted(_ message: MessageView, _ header: PublishHeader) -> Bool {
-        guard !self.topics.changesOutgoing else {
+        guard !self.topics.changesOutgoing, header.encodedLength(of: message) <= self.maximumPacketSize else {
             return self.sendChanged(message, header) { $0 <= self.maximumPacketSize }
         }
-        guard header.encodedLength(of: message) <= self.maximumPacketSize else { return false }
         self.countSent(message.payload.count)
         self.append { header.encode(message, into: &$0) }
         return true

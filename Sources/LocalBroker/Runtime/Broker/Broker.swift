@@ -103,6 +103,7 @@ public final class Broker: Sendable {
         if configuration.maximumQueuedBytes > BrokerConfiguration.bytesMax {
             configuration.maximumQueuedBytes = BrokerConfiguration.bytesMax
         }
+        try configuration.validateIngress()
         let access = try AccessControl(configuration)
         let start = ClockReading.now
         let storage = try await BrokerStorage.open(configuration, at: start)

@@ -80,6 +80,16 @@ public struct BrokerConfiguration: Sendable {
     ///
     /// Some subscribers disconnect when they receive such a topic. The default is `false`, which only logs a warning.
     public var hasStrictTopics: Bool = false
+    /// Expiry intervals for messages that have none. The first rule that matches a topic applies. Defaults to none.
+    ///
+    /// The interval starts when the message or will is published. The deletion of a retained message gets no expiry.
+    public var messageExpiryRules: [MessageExpiryRule] = []
+    /// The topic filters of the messages that get a stamp. Defaults to none.
+    ///
+    /// A stamp consists of the user properties `dunlin-received-at`, `dunlin-client-id` and `dunlin-username`. It is
+    /// added after the publish hook has run, and replaces any properties with these names. A message that would be too
+    /// large with its stamp is delivered without it.
+    public var stampFilters: [String] = []
     /// The Response Information for MQTT 5 clients that request it. Defaults to `nil`, which sends none.
     ///
     /// `%c` is replaced by the client identifier. (MQTT 5, section 3.2.2.3.15)

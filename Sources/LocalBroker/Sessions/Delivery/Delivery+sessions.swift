@@ -92,7 +92,7 @@ extension Delivery {
         } else if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing {
             if session.followsReplay { connection.noteSendingForReplay(message.id, retain: false) }
             self.template.withBytes(of: message, version: connection.version) {
-                connection.send(encoded: $0, payloadCount: message.payload.count)
+                connection.send(encoded: $0, of: message)
             }
         } else {
             connection.sendNow(message, retain: retain, subscriptionIdentifier: identifier)

@@ -77,6 +77,8 @@ final class Delivery {
     /// Set once, before clients are accepted, so it needs no exclusivity check.
     @exclusivity(unchecked) var recorder: ReplayRecorder?
     let isSparkplugAware: Bool
+    /// Nil unless messages get a default expiry or a stamp.
+    let ingress: Ingress?
 
     // Deferred work.
 
@@ -120,6 +122,7 @@ final class Delivery {
     init(_ shard: Shard) {
         self.shard = shard
         self.shared = shard.shared
+        self.ingress = Ingress(shard.shared.configuration)
         self.pressure = shard.shared.pressure
         self.reader = shard.reader
         self.sessions = shard.sessions

@@ -33,16 +33,14 @@ extension Shard {
         self.forgetWill(of: session)
     }
 
-    func publish(_ will: StoredWill, of session: Session?) {
-        if let session, !session.isApplication,
-            self.isRevoked(will, of: OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName))
-        {
-            return
-        }
+    /// - Parameter formerOwner: the will's client, if it has no session any more but is still known.
+    func publish(_ will: StoredWill, of session: Session?, formerOwner: OfflineAccess.Owner? = nil) {
+        if let session, !session.isApplication, self.isRevoked(will, of: session.owner) { return }
         guard !self.lateWills.drops(will, of: session) else { return }
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
+        let owner: OfflineAccess.Owner? = session?.owner ?? formerOwner
         var awaitsPeers: Bool = false
-        will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
+        func route(_ message: MessageView) {
             guard let admitted = self.wills.admit(own: message) else { return }
             self.willStore.onPublished()
             if self.shared.configuration.promotion != nil {
@@ -53,6 +51,9 @@ extension Shard {
             PublicationTime.with(self.shared.wallClock(), addedTo: admitted) { dated in
                 awaitsPeers = self.delivery.publish(dated, publisher: session).awaits.peers
             }
+        }
+        will.withMessage(expiry: expiry) {
+            self.delivery.withIngressRules($0, clientID: owner?.clientID.text, userName: owner?.userName?.text, route)
         }
         // Keep the will stored until the peers have it, because no publisher would send it again. A stopping node skips
         // this step, because it stores all unconfirmed messages in its outbox.
@@ -115,9 +116,13 @@ extension Shard {
         self.shared.wills.awaitsRoutes.store(false, ordering: .relaxed)
         for (stored, owner) in self.willStore.takeOrphans() {
             if let will = StoredWill(stored), owner.map({ self.isRevoked(will, of: $0) }) != true {
-                self.publish(will, of: nil)
+                self.publish(will, of: nil, formerOwner: owner)
             }
             self.store(.delete(.will(session: stored.session)))
         }
     }
+}
+
+extension Session {
+    var owner: OfflineAccess.Owner { OfflineAccess.Owner(clientID: self.clientID, userName: self.state.userName) }
 }

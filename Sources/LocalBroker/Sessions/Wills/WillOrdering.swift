@@ -117,12 +117,19 @@ struct WillOrdering {
         let delay: TimeAmount = .seconds(Int64(max(will.delaySeconds, Self.reconnectSeconds)))
         // The session may end before the will is due.
         let number: UInt64? = self.shard.storeWithoutSession(will)
-        self.awaitReconnect(will, storedAs: number, closedAt: closedAt, until: self.shard.now + delay)
+        self.awaitReconnect(
+            will,
+            of: session.owner,
+            storedAs: number,
+            closedAt: closedAt,
+            until: self.shard.now + delay
+        )
     }
 
     /// Checks every second, so that a restart is unlikely to publish the will of a client that has returned.
     private func awaitReconnect(
         _ will: StoredWill,
+        of owner: OfflineAccess.Owner,
         storedAs number: UInt64?,
         closedAt: HybridTimestamp,
         until deadline: NIODeadline
@@ -134,9 +141,15 @@ struct WillOrdering {
             let last: HybridTimestamp? = will.topic.withUnsafeBytes { shard.shared.retained.stamp(topic: $0) }
             if last?.rawValue ?? 0 <= closedAt.rawValue, !shard.shared.wills.isSuperseded(will.id, asOf: .max) {
                 guard shard.now >= deadline else {
-                    return shard.wills.awaitReconnect(will, storedAs: number, closedAt: closedAt, until: deadline)
+                    return shard.wills.awaitReconnect(
+                        will,
+                        of: owner,
+                        storedAs: number,
+                        closedAt: closedAt,
+                        until: deadline
+                    )
                 }
-                shard.publish(will, of: nil)
+                shard.publish(will, of: nil, formerOwner: owner)
             }
             if let number { shard.store(.delete(.will(session: number))) }
         }

@@ -58,11 +58,11 @@ struct WillStore {
     }
 
     /// Stores the client ID for a will whose session is not persistent. A replica node then recognizes the client when
-    /// it reconnects, and publishes the will first.
+    /// it reconnects, and publishes the will first. A later process needs it for the will's stamp.
     func putClient(of session: Session) -> JournalEntry? {
         let number: UInt64 = session.storedWill.number
         guard number != 0, number != session.state.storedNumber, session.state.expirySeconds == 0,
-            self.shared.storage?.hasReplicas == true
+            self.shared.storage?.hasReplicas == true || !self.shared.configuration.stampFilters.isEmpty
         else { return nil }
         session.storedWill.namesClient = true
         let stored = Stored.Session(

@@ -142,6 +142,7 @@ struct ConfigurationFile {
             return
         }
         self.lines[key] = keyNode.mark.line
+        let listError = "\(key) takes a list of strings" + (setting.valid.map { "; each is \($0)" } ?? "")
         if Self.isNull(value) {
             self.report(keyNode, "\(key) has no value; remove it to use the default")
         } else if let scalar = value.scalar {
@@ -150,12 +151,12 @@ struct ConfigurationFile {
             self.nodeCount += sequence.count
             let texts = sequence.compactMap { Self.isNull($0) ? nil : $0.scalar.map(PlainSpaces.text(of:)) }
             guard texts.count == sequence.count, self.nodeCount <= Self.nodesMax else {
-                self.report(keyNode, "\(key) takes a list of strings")
+                self.report(keyNode, listError)
                 return
             }
             self.add(setting, texts, keyNode)
         } else {
-            self.report(keyNode, "\(key) takes \(setting.kind == .list ? "a list of strings" : "one value")")
+            self.report(keyNode, setting.kind == .list ? listError : "\(key) takes one value")
         }
     }
 

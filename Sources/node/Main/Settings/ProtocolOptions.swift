@@ -9,7 +9,7 @@ struct ProtocolOptions: OptionsWithTraits {
         reloadable: [.maxSessionExpiry, .maxKeepAlive, .maxKeepAliveMqtt3, .strictTopics, .shareStrategy],
         sameOnAllNodes: [
             .maxSessionExpiry, .maxKeepAlive, .retain, .sparkplugAware, .strictTopics, .topicAliasMaximum,
-            .shareStrategy,
+            .shareStrategy, .messageExpiry, .stamp,
         ]
     )
 
@@ -41,6 +41,22 @@ struct ProtocolOptions: OptionsWithTraits {
 
     @Flag(inversion: .prefixedNo, help: "Refuse messages and wills whose topic has a control character.")
     var strictTopics: Bool = false
+
+    @Option(
+        help: ArgumentHelp(
+            "Expiry interval for messages that match the filter and have none. Repeatable; the first match applies.",
+            valueName: "filter=duration"
+        )
+    )
+    var messageExpiry: [MessageExpiryValue] = []
+
+    @Option(
+        help: ArgumentHelp(
+            "Add the arrival time, client ID and user name to matching messages as user properties. Repeatable.",
+            valueName: "filter"
+        )
+    )
+    var stamp: [StampFilter] = []
 
     // Receive Maximum and the topic aliases are not reloadable, because they have been announced to clients.
     @Option(
@@ -101,6 +117,8 @@ struct ProtocolOptions: OptionsWithTraits {
         configuration.allowsRetained = self.retain
         configuration.isSparkplugAware = self.sparkplugAware
         configuration.hasStrictTopics = self.strictTopics
+        configuration.messageExpiryRules = self.messageExpiry.map(\.rule)
+        configuration.stampFilters = self.stamp.map(\.text)
         configuration.receiveMaximum = UInt16(clamping: self.receiveMaximum)
         configuration.topicAliasMaximum = UInt16(clamping: self.topicAliasMaximum)
         configuration.outboundTopicAliasMaximum = UInt16(clamping: self.outboundTopicAliases)
