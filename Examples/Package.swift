@@ -29,6 +29,7 @@ let package = Package(
                 .product(name: "LocalBroker", package: "dunlin"), .product(name: "GRDB", package: "GRDB.swift"),
             ]
         ),
+        .executableTarget(name: "Camera", dependencies: [.product(name: "Client", package: "dunlin")]),
         .executableTarget(name: "Press", dependencies: [.product(name: "Client", package: "dunlin")]),
         .executableTarget(name: "Sensor", dependencies: [.product(name: "Client", package: "dunlin")]),
         .executableTarget(

@@ -26,7 +26,7 @@ public final class MQTTClient: Service, Sendable {
     let statisticsBox = StatisticsBox()
     private let hasRun = Atomic(false)
     let requests: OpenRequests
-    /// The reader number that was last assigned to a subscription.
+    /// The number that was last assigned to a subscription's reader, or to a caller that waits for UNSUBACK.
     let lastReader = Atomic(0)
 
     /// Creates a client. It does not connect until you call `run()`.
@@ -42,7 +42,7 @@ public final class MQTTClient: Service, Sendable {
             self.statisticsBox,
             unclaimed: self.unclaimedFeed,
             on: self.eventLoop,
-            onConnectedChange: { [stateFeed] in stateFeed.set($0 ? .connected : .connecting) }
+            onConnectedChange: { [stateFeed] in $0 ? stateFeed.set(.connected) : stateFeed.onDisconnected() }
         )
         self.shell = NIOLoopBoundBox.makeBoxSendingValue(shell, eventLoop: self.eventLoop)
         self.mailbox.setOnWake { [shell = self.shell] in shell.value.onWake() }
@@ -60,11 +60,11 @@ public final class MQTTClient: Service, Sendable {
         async let running: Void = client.run()
         do {
             let result = try await body(client)
-            client.end()
+            client.stop()
             try await running
             return result
         } catch {
-            client.end()
+            client.stop()
             // If the client failed, its error is the cause of the body's error, so it takes precedence.
             try await running
             throw error
@@ -77,8 +77,14 @@ public final class MQTTClient: Service, Sendable {
     /// Sends DISCONNECT and stops the client, which causes `run()` to return.
     ///
     /// - Parameter publishesWill: Whether to ask the server to publish the will anyway. MQTT 5 only.
-    public func end(publishesWill: Bool = false) {
+    public func stop(publishesWill: Bool = false) {
         _ = self.mailbox.post(.call { $0.end(publishesWill: publishesWill) })
+    }
+
+    /// Another name for `stop(publishesWill:)`.
+    @_documentation(visibility: internal)
+    public func end(publishesWill: Bool = false) {
+        self.stop(publishesWill: publishesWill)
     }
 
     /// Messages that match no active subscription, such as those of a session resumed after a restart.
@@ -100,9 +106,12 @@ public final class MQTTClient: Service, Sendable {
         let result = await withTaskCancellationOrGracefulShutdownHandler {
             await self.stayConnected()
         } onCancelOrGracefulShutdown: {
-            self.end()
+            self.stop()
         }
-        self.stateFeed.set(.ended)
+        switch result {
+        case .success: self.stateFeed.set(.ended, cause: .ended)
+        case .failure(let error): self.stateFeed.set(.ended, cause: error)
+        }
         try? await self.eventLoop.flatSubmit { [shell] in shell.value.onEnded(result) }.get()
         try result.get()
     }
@@ -165,10 +174,11 @@ public final class MQTTClient: Service, Sendable {
             if let reason = ending.reason, ending.reference == nil, self.configuration.reconnect.ends(after: reason) {
                 throw MQTTError(.refused, "\(server): \(ending.text)", reason: reason)
             }
-            let givesUp: Bool = isFirst && self.configuration.reconnect.endsWithoutFirst && plan.isRoundComplete
-            guard self.configuration.reconnect.isOn, !givesUp else {
-                throw MQTTError(.notConnected, "\(server): \(ending.text)", reason: ending.reason)
-            }
+            let givesUp: Bool =
+                isFirst && self.configuration.reconnect.requiresInitialConnection && plan.isRoundComplete
+            let cause = MQTTError(.notConnected, "\(server): \(ending.text)", reason: ending.reason)
+            guard self.configuration.reconnect.isEnabled, !givesUp else { throw cause }
+            self.stateFeed.set(.connecting, cause: cause)
             plan.onEnded(server, after: ending.servedSeconds, reference: ending.reference, members: ending.members)
         }
     }

@@ -47,6 +47,11 @@ extension MQTTError {
     static let cancelled = MQTTError(.ended, "the task was cancelled")
     static let notConnected = MQTTError(.notConnected, "not connected to a server")
 
+    /// The error for unsubscribing from a filter that has a reader.
+    static func inUse(_ filter: String) -> MQTTError {
+        MQTTError(.invalidRequest, "cannot unsubscribe from \(filter) until its subscribe closure has returned")
+    }
+
     /// The error for an operation that the server refused.
     static func refused(_ what: String, _ reason: ReasonCode, _ text: String?) -> MQTTError {
         let detail = text.map { ": \($0)" } ?? ""

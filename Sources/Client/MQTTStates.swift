@@ -1,5 +1,3 @@
-import Synchronization
-
 /// The connection state of a client.
 public enum MQTTState: Hashable, Sendable {
     /// The client is trying to connect.
@@ -35,54 +33,8 @@ public struct MQTTStates: AsyncSequence, Sendable {
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(feed: self.feed, last: nil) }
 }
 
-/// A client's state, and the tasks that wait for it to change. Thread-safe.
-final class StateFeed: Sendable {
-    private struct State {
-        var state = MQTTState.connecting
-        var waiting: [CheckedContinuation<Void, Never>] = []
-    }
-
-    private let content = Mutex(State())
-
-    var state: MQTTState { self.content.withLock { $0.state } }
-
-    func set(_ state: MQTTState) {
-        self.wake { $0.state = state }
-    }
-
-    private func wake(_ change: (inout State) -> Void = { _ in }) {
-        let waiting = self.content.withLock { content in
-            change(&content)
-            defer { content.waiting = [] }
-            return content.waiting
-        }
-        for waiter in waiting { waiter.resume() }
-    }
-
-    /// Waits for a state other than `last`. Returns nil if the task is cancelled.
-    func next(after last: MQTTState?) async -> MQTTState? {
-        while !Task.isCancelled {
-            let state = self.state
-            if state != last { return state }
-            await withTaskCancellationHandler {
-                await withCheckedContinuation { continuation in
-                    let waits = self.content.withLock { content in
-                        let waits = content.state == last && !Task.isCancelled
-                        if waits { content.waiting.append(continuation) }
-                        return waits
-                    }
-                    if !waits { continuation.resume() }
-                }
-            } onCancel: {
-                self.wake()
-            }
-        }
-        return nil
-    }
-}
-
 extension MQTTClient {
-    /// The current connection state, followed by its changes.
+    /// The current connection state, followed by its changes. ``MQTTStates/changes`` adds their causes.
     public var states: MQTTStates { MQTTStates(feed: self.stateFeed) }
 
     /// Waits until the client is connected.

@@ -11,6 +11,9 @@ public struct MQTTStatistics: Hashable, Sendable {
     public var bytesSent: UInt64 = 0
     public var bytesReceived: UInt64 = 0
     /// The number of queued outgoing messages.
+    public var messagesQueued: Int { self.messagesWaiting }
+    /// Another name for `messagesQueued`.
+    @_documentation(visibility: internal)
     public var messagesWaiting = 0
     /// The number of messages sent but not yet acknowledged.
     public var messagesInFlight = 0

@@ -2,6 +2,7 @@ import DunlinClient
 import LocalBroker
 import Logging
 import NIOCore
+import Protocol
 
 /// A real broker for one test.
 struct TestServer {
@@ -31,6 +32,11 @@ struct TestServer {
             throw error
         }
         await broker.stop()
+    }
+
+    /// Closes a client's connection.
+    func disconnect(_ id: String) async {
+        _ = await self.broker.disconnect(id)
     }
 
     /// The settings of a client of this server.

@@ -1,5 +1,4 @@
 import DunlinClient
-import Protocol
 
 /// A machine that receives orders from a broker and reports their completion. The broker queues the orders that arrive
 /// while the machine is off.
@@ -10,9 +9,9 @@ import Protocol
     static func main() async throws {
         let servers = try CommandLine.arguments.dropFirst().map { text throws(MQTTError) in try ServerAddress(text) }
         var configuration = MQTTClientConfiguration(servers: servers, clientID: "press-4")
-        configuration.session = .kept(seconds: 86_400)
+        configuration.session = .persistent(expiry: .seconds(86_400))
         try await MQTTClient.withClient(configuration) { client in
-            try await client.subscribe(to: "orders/press-4", options: .init(keeps: true)) { orders in
+            try await client.subscribe(to: "orders/press-4", options: .init(keepsSubscription: true)) { orders in
                 print("ready")
                 for try await order in orders {
                     print("pressing", order.text)

@@ -1,6 +1,5 @@
 import DunlinClient
 import Foundation
-import Protocol
 
 /// Publishes the machine's load. Unacknowledged messages are queued on disk in "sensor-7.queue", so neither an outage
 /// nor a restart loses or duplicates a value.
@@ -11,7 +10,7 @@ import Protocol
     static func main() async throws {
         let servers = try CommandLine.arguments.dropFirst().map { text throws(MQTTError) in try ServerAddress(text) }
         var configuration = MQTTClientConfiguration(servers: servers, clientID: "sensor-7")
-        configuration.session = .kept(seconds: .max)
+        configuration.session = .persistent(expiry: nil)
         configuration.queue = OfflineQueue(directory: "sensor-7.queue", count: 1_000_000, bytes: 100 << 20)
         try await MQTTClient.withClient(configuration) { client in
             while true {

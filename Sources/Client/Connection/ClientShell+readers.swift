@@ -55,10 +55,33 @@ extension ClientShell {
         }
     }
 
+    /// Removes filters from the server, and settles the receipt when it has acknowledged them all.
+    func unsubscribe(from filters: [String], caller: Int, _ receipt: RequestReceipt) {
+        if let filter = filters.first(where: self.session.subscriptions.hasReader) {
+            return receipt.settle(.failure(.inUse(filter)))
+        }
+        self.unsubscribing[caller] = receipt
+        self.session.subscriptions.unsubscriptions.add(filters, for: caller)
+        self.session.sendRequests()
+    }
+
+    func forgetUnsubscription(of caller: Int) {
+        self.unsubscribing[caller] = nil
+        self.session.subscriptions.unsubscriptions.forget(caller: caller)
+    }
+
+    func reportUnsubscriptions() {
+        guard !self.unsubscribing.isEmpty else { return }
+        for completion in self.session.subscriptions.unsubscriptions.takeCompletions() {
+            let receipt = self.unsubscribing.removeValue(forKey: completion.caller)
+            receipt?.settle(completion.error.map { .failure($0) } ?? .success(()))
+        }
+    }
+
     func reportSubscriptions() {
         guard !self.subscribing.isEmpty else { return }
         for (reader, whenDone) in self.subscribing {
-            let needsAll = self.feeds[reader]?.options.needsAll ?? true
+            let needsAll = self.feeds[reader]?.options.requiresAllFilters ?? true
             switch self.session.subscriptions.progress(of: reader, needsAll: needsAll) {
             case .isWaiting: continue
             case .isGranted: whenDone(.success(()))

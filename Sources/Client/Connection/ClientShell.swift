@@ -22,6 +22,8 @@ final class ClientShell {
     var feeds: [Int: MessageFeed] = [:]
     /// The callbacks that wait for SUBACK, by reader.
     var subscribing: [Int: @Sendable (Result<Void, MQTTError>) -> Void] = [:]
+    /// The receipts that wait for UNSUBACK, by caller.
+    var unsubscribing: [Int: RequestReceipt] = [:]
     /// Receives the messages that match no active subscription.
     let unclaimed: MessageFeed
     var unclaimedMessages: [UnclaimedMessage] = []
@@ -106,6 +108,7 @@ final class ClientShell {
             self.mailbox.onSent(count: count - self.queue.count, bytes: bytes - self.queue.bytes)
         }
         self.flush()
+        self.reportUnsubscriptions()
         let isHeld = self.feeds.values.contains { $0.options.holdsConnection && $0.isHolding }
         self.connection?.setReading(!isHeld && self.session.incomingMessages.count < Self.incomingMessagesMax)
         self.statistics.update { statistics in
@@ -248,6 +251,9 @@ final class ClientShell {
         for message in self.session.inFlight.unsettled { message.receipt?.settle(.failed(error)) }
         for whenDone in self.subscribing.values { whenDone(.failure(error)) }
         self.subscribing = [:]
+        self.reportUnsubscriptions()
+        for receipt in self.unsubscribing.values { receipt.settle(.failure(error)) }
+        self.unsubscribing = [:]
         for feed in [self.unclaimed] + self.feeds.values { feed.end(result) }
         return self.closeStore()
     }

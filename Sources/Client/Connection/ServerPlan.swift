@@ -29,8 +29,8 @@ struct ServerPlan {
 
     init(_ servers: [ServerAddress], _ settings: Reconnect) {
         self.servers = servers
-        self.firstPause = settings.firstPauseSeconds
-        self.longestPause = settings.longestPauseSeconds
+        self.firstPause = Reconnect.usablePause(settings.firstPauseSeconds)
+        self.longestPause = Reconnect.usablePause(settings.longestPauseSeconds)
     }
 
     mutating func next(using generator: inout some RandomNumberGenerator) -> (server: ServerAddress, pause: Double) {

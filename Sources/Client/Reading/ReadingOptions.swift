@@ -13,8 +13,20 @@ public struct ReadingOptions: Hashable, Sendable {
     /// When messages are acknowledged. Defaults to `.afterProcessing`.
     public var acknowledging: Acknowledging
     /// Whether the subscription remains on the server after its closure returns. Defaults to `false`.
-    public var keeps: Bool
+    public var keepsSubscription: Bool {
+        get { self.keeps }
+        set { self.keeps = newValue }
+    }
     /// Whether subscribing fails if the server refuses any filter, rather than all of them. Defaults to `true`.
+    public var requiresAllFilters: Bool {
+        get { self.needsAll }
+        set { self.needsAll = newValue }
+    }
+    /// Another name for `keepsSubscription`.
+    @_documentation(visibility: internal)
+    public var keeps: Bool
+    /// Another name for `requiresAllFilters`.
+    @_documentation(visibility: internal)
     public var needsAll: Bool
     /// The maximum number of unread QoS 0 messages. Defaults to 10,000. At the limit, the oldest are dropped.
     public var bufferCount: Int
@@ -22,15 +34,33 @@ public struct ReadingOptions: Hashable, Sendable {
     /// that do nothing but read.
     package var holdsConnection = false
 
+    /// Creates options for a subscription.
+    public init(
+        acknowledging: Acknowledging = .afterProcessing,
+        keepsSubscription: Bool = false,
+        requiresAllFilters: Bool = true,
+        bufferCount: Int = 10_000
+    ) {
+        self.acknowledging = acknowledging
+        self.keeps = keepsSubscription
+        self.needsAll = requiresAllFilters
+        self.bufferCount = bufferCount
+    }
+
+    /// The same initializer with other labels. It is disfavored, so that calls without these labels are unambiguous.
+    @_documentation(visibility: internal)
+    @_disfavoredOverload
     public init(
         acknowledging: Acknowledging = .afterProcessing,
         keeps: Bool = false,
         needsAll: Bool = true,
         bufferCount: Int = 10_000
     ) {
-        self.acknowledging = acknowledging
-        self.keeps = keeps
-        self.needsAll = needsAll
-        self.bufferCount = bufferCount
+        self.init(
+            acknowledging: acknowledging,
+            keepsSubscription: keeps,
+            requiresAllFilters: needsAll,
+            bufferCount: bufferCount
+        )
     }
 }

@@ -43,6 +43,7 @@ extension ClientSession {
                     }
                 case .unsubAck(let response):
                     guard self.requests.remove(response.packetID) != nil else { throw Self.unsolicited("UNSUBACK") }
+                    self.subscriptions.unsubscriptions.onUnsubAck(response)
                 default: self.others.append(packet)
                 }
             }

@@ -111,7 +111,10 @@ struct ClientSession {
             if self.hasDeferredRequests { return }
             let packetID = self.inFlight.newPacketID { [requests] in requests.contains($0) }
             let packet: Packet
-            if let ending = self.subscriptions.nextEnding(packetID: packetID, countMax: self.filtersPerPacket) {
+            if let ending = self.subscriptions.unsubscriptions.nextRequest(
+                packetID: packetID,
+                countMax: self.filtersPerPacket
+            ) {
                 packet = .unsubscribe(ending)
             } else if let request = self.subscriptions.nextRequest(
                 packetID: packetID,
@@ -130,6 +133,9 @@ struct ClientSession {
                 if case .subscribe(let request) = packet {
                     let reasons = request.subscriptions.map { _ in error.reason }
                     _ = self.subscriptions.onSubAck(SubAck(packetID: packetID, reasons: reasons))
+                } else if case .unsubscribe(let request) = packet {
+                    let reasons = request.filters.map { _ in error.reason }
+                    self.subscriptions.unsubscriptions.onUnsubAck(UnsubAck(packetID: packetID, reasons: reasons))
                 }
             }
         }

@@ -55,7 +55,7 @@ struct SubscriptionTable {
     private var lastIdentifier: UInt32 = 0
     private var routes: [[UInt8]: Route] = [:]
     /// Filters that nobody reads any more.
-    private(set) var ended: [String] = []
+    var unsubscriptions: Unsubscriptions = Unsubscriptions()
 
     // MARK: Readers
 
@@ -64,7 +64,7 @@ struct SubscriptionTable {
         self.lastIdentifier += 1
         for subscription in subscriptions {
             let key = Array(subscription.filter.utf8)
-            self.ended.removeAll { $0.utf8.elementsEqual(key) }
+            self.unsubscriptions.withdraw { $0.utf8.elementsEqual(key) }
             if var entry = self.entries[key] {
                 entry.readers.append(reader)
                 // The latest reader's subscription options apply.
@@ -90,7 +90,7 @@ struct SubscriptionTable {
             self.entries[key]?.readers = others
             guard others.isEmpty else { continue }
             self.entries[key] = nil
-            if !keepsSubscription, !entry.isRefused { self.ended.append(entry.subscription.filter) }
+            if !keepsSubscription, !entry.isRefused { self.unsubscriptions.add([entry.subscription.filter]) }
         }
         self.order.removeAll { self.entries[$0] == nil }
     }
@@ -120,8 +120,10 @@ struct SubscriptionTable {
 
     /// Unsubscribes from filters that an earlier process left in the session, unless they have a reader here.
     mutating func end(_ filters: [String]) {
-        self.ended += filters.filter { self.entries[Array($0.utf8)] == nil }
+        self.unsubscriptions.add(filters.filter { !self.hasReader($0) })
     }
+
+    func hasReader(_ filter: String) -> Bool { self.entries[Array(filter.utf8)] != nil }
 
     // MARK: Requests
 
@@ -147,14 +149,6 @@ struct SubscriptionTable {
         return packet
     }
 
-    /// The next UNSUBSCRIBE, with at most `countMax` filters.
-    mutating func nextEnding(packetID: UInt16, countMax: Int) -> Unsubscribe? {
-        guard !self.ended.isEmpty else { return nil }
-        let filters = Array(self.ended.prefix(countMax))
-        self.ended.removeFirst(filters.count)
-        return Unsubscribe(packetID: packetID, filters: filters)
-    }
-
     /// - Returns: false if no SUBSCRIBE with this packet identifier is pending.
     mutating func onSubAck(_ subAck: SubAck) -> Bool {
         let requested = self.order.filter { self.entries[$0]?.state == .requested(packetID: subAck.packetID) }
@@ -175,7 +169,8 @@ struct SubscriptionTable {
             default: break
             }
         }
-        if !hasSession { self.ended = [] }
+        self.unsubscriptions.onConnected(hasSession: hasSession)
+        self.unsubscriptions.withdraw { [entries] in entries[Array($0.utf8)] != nil }
     }
 
     // MARK: Messages

@@ -19,7 +19,8 @@ public struct MQTTClientConfiguration: Sendable {
     public enum SessionLife: Hashable, Sendable {
         /// The session ends with the connection.
         case connection
-        /// The session persists for this many seconds. With MQTT 3, the server decides how long.
+        /// The value that `persistent(expiry:)` creates.
+        @_documentation(visibility: internal)
         case kept(seconds: UInt32)
     }
 
@@ -89,7 +90,11 @@ public struct MQTTClientConfiguration: Sendable {
             new
             """
         )
-        try require(self.responseSeconds > 0, "responseSeconds must be at least 1")
+        try require(self.responseSeconds > 0, "responseTimeout (responseSeconds) must be positive, such as 10 seconds")
+        try require(
+            self.reconnect.firstPauseSeconds >= 0 && self.reconnect.longestPauseSeconds >= 0,
+            "reconnect.firstPause and reconnect.longestPause must not be negative; the defaults are 0.5 and 30 seconds"
+        )
         try require(
             self.maximumInflight > 0 && self.maximumInflight <= 65_535,
             "maximumInflight must be between 1 and 65535"
@@ -161,8 +166,20 @@ public struct Credentials: Sendable {
 /// A client's reconnection policy.
 public struct Reconnect: Sendable {
     /// Whether the client reconnects after a lost connection or a failed attempt. Defaults to `true`.
-    public var isOn = true
+    public var isEnabled: Bool {
+        get { self.isOn }
+        set { self.isOn = newValue }
+    }
     /// Whether the client stops if its first round of attempts fails, as with a wrong address. Defaults to `false`.
+    public var requiresInitialConnection: Bool {
+        get { self.endsWithoutFirst }
+        set { self.endsWithoutFirst = newValue }
+    }
+    /// Another name for `isEnabled`.
+    @_documentation(visibility: internal)
+    public var isOn = true
+    /// Another name for `requiresInitialConnection`.
+    @_documentation(visibility: internal)
     public var endsWithoutFirst = false
     /// The maximum delay after all servers have failed once, in seconds. Defaults to 0.5, and doubles each round.
     public var firstPauseSeconds = 0.5

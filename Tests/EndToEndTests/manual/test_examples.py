@@ -91,6 +91,20 @@ def test_the_press_example_receives_its_orders(cluster):
                 until(lambda order=order: customer.receive().payload.decode() == order, f"{order} done")
 
 
+def test_the_camera_example_publishes_its_image_and_retires(cluster, tmp_path):
+    image = tmp_path / "latest.jpg"
+    image.write_bytes(bytes(range(256)))
+    node = cluster.node()
+    with Client(node) as viewer, Tool(program("Camera", str(image), node.host)) as camera:
+        viewer.subscribe("camera-2/image")
+        assert camera.line() == "ready"
+        viewer.publish("camera-2/command", "capture", qos=1)
+        assert viewer.receive().payload == image.read_bytes()
+        viewer.publish("cameras/command", "retire", qos=1)
+        assert camera.line() == "retired"
+        assert camera.line() == "ended the client has stopped"
+
+
 @pytest.mark.parametrize("network", [2], indirect=True)
 def test_the_member_example_joins_a_cluster(cluster, network):
     first, second = network.hosts
