@@ -1,6 +1,5 @@
+// An application needs only `import DunlinClient`.
+@_exported public import DunlinFiles
 @_exported public import Protocol
 
-// One import is enough for an application. Importing one declaration of a module also makes the members of its other
-// types visible. `Logger` is therefore usable without being exported, where it would hide the `Logger` of Apple's `os`.
-@_exported public import enum Logging.LoggingSystem
 @_exported public import struct NIOCore.ByteBuffer

@@ -81,7 +81,7 @@ public final class MQTTClient: Service, Sendable {
         _ = self.mailbox.post(.call { $0.end(publishesWill: publishesWill) })
     }
 
-    /// Another name for `stop(publishesWill:)`.
+    /// An earlier name of `stop(publishesWill:)`.
     @_documentation(visibility: internal)
     public func end(publishesWill: Bool = false) {
         self.stop(publishesWill: publishesWill)

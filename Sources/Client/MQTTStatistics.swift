@@ -12,7 +12,7 @@ public struct MQTTStatistics: Hashable, Sendable {
     public var bytesReceived: UInt64 = 0
     /// The number of queued outgoing messages.
     public var messagesQueued: Int { self.messagesWaiting }
-    /// Another name for `messagesQueued`.
+    /// An earlier name of `messagesQueued`.
     @_documentation(visibility: internal)
     public var messagesWaiting = 0
     /// The number of messages sent but not yet acknowledged.

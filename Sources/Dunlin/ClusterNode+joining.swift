@@ -23,7 +23,7 @@ extension ClusterNode {
         let timeout: TimeAmount? =
             isFirstNode
             ? .milliseconds(1)
-            : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.rejoinProbeWait
+            : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipTiming.rejoinProbeWait
         let loadsSessions: Bool = self.configuration.checksFailoverAtStartup(of: self.broker)
         let isInSync: Bool = await self.untilEnd(cluster) {
             await self.lifecycle().join(loadsSessions: loadsSessions, gracePeriod: timeout)
@@ -62,7 +62,7 @@ extension ClusterNode {
             let isLoneSeed = await gossip.isLoneSeed()
             guard isLoneSeed != false else { return false }
             let limit =
-                isLoneSeed == nil ? NodeLifecycle.syncTimeout : self.configuration.gossipProfile.seedDiscoveryTime
+                isLoneSeed == nil ? NodeLifecycle.syncTimeout : self.configuration.gossipTiming.seedDiscoveryTime
             guard .now() - start < limit else { return true }
             // Gossip has no event for a seed that turns out to be this node, so it is polled. Cancellation ends the loop.
             try? await Task.sleep(for: .milliseconds(10))

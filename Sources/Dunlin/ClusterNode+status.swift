@@ -24,11 +24,18 @@ public struct ClusterNodeStatus: Sendable, Encodable {
         public var name: String
         public var isConnected: Bool
         /// Whether this node's replica of the peer's subscriptions is in sync.
-        public var isInStep: Bool
+        public var isInSync: Bool
         /// The reason that the link is down or relayed, or `nil` if it is connected directly.
         public var reason: String?
         public var roundTripMilliseconds: Double?
         public var queuedMessages: Int
+
+        /// An earlier name of `isInSync`.
+        @_documentation(visibility: internal)
+        public var isInStep: Bool {
+            get { self.isInSync }
+            set { self.isInSync = newValue }
+        }
     }
 
     public var name: String { self.response.node.name }
@@ -36,7 +43,10 @@ public struct ClusterNodeStatus: Sendable, Encodable {
     /// The links to all peers, by name. A standalone node has none.
     public var links: [Link] { self.response.links?.peers.map(Link.init) ?? [] }
     /// The reasons that the node is not ready for clients. The array is empty if it is ready.
-    public var obstacles: [String] { Readiness.obstacles(self.response) }
+    public var readinessProblems: [String] { Readiness.obstacles(self.response) }
+    /// An earlier name of `readinessProblems`.
+    @_documentation(visibility: internal)
+    public var obstacles: [String] { self.readinessProblems }
 
     public func encode(to encoder: any Encoder) throws { try self.response.encode(to: encoder) }
 }
@@ -45,7 +55,7 @@ extension ClusterNodeStatus.Link {
     fileprivate init(_ peer: LinksSection.Peer) {
         self.name = peer.name
         self.isConnected = peer.state == .connected
-        self.isInStep = peer.inSync
+        self.isInSync = peer.inSync
         self.reason = peer.reason
         self.roundTripMilliseconds = peer.roundTripMilliseconds
         self.queuedMessages = peer.queuedMessages

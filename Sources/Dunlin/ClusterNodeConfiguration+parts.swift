@@ -79,7 +79,7 @@ extension ClusterNodeConfiguration {
         return broker
     }
 
-    var gossipProfile: GossipProfile {
+    var gossipTiming: GossipProfile {
         switch self.gossipPace {
         case .lan: .lan
         case .wan: .wan
@@ -97,7 +97,7 @@ extension ClusterNodeConfiguration {
         configuration.bindHost = self.linkHost
         configuration.linkPort = port
         configuration.links.credentials = credentials
-        configuration.failureDetectionTimeout = self.gossipProfile.failureDetectionTimeout
+        configuration.failureDetectionTimeout = self.gossipTiming.failureDetectionTimeout
         configuration.replicas = self.replicaConfiguration
         // Every message that clients may publish must fit through the links, with its header.
         let frameBytesMax = max(configuration.links.frameBytesMax, self.broker.maximumPacketSize + 64 * 1024)
@@ -129,7 +129,7 @@ extension ClusterNodeConfiguration {
                 return .init(host: address.host, port: address.port ?? GossipConfiguration.defaultPort)
             },
             tags: tags,
-            profile: self.gossipProfile,
+            profile: self.gossipTiming,
             bootEpoch: bootEpoch,
             packetBytesMax: self.gossipPacketBytes,
             compresses: self.compressesGossip,

@@ -38,6 +38,12 @@ public struct ClusterNodeConfiguration: Sendable {
     /// A label of up to 255 bytes that separates this cluster's gossip from others. It must match on every node.
     public var gossipLabel: String?
     /// The timing profile for failure detection. Defaults to `.lan`.
+    public var gossipProfile: GossipPace {
+        get { self.gossipPace }
+        set { self.gossipPace = newValue }
+    }
+    /// An earlier name of `gossipProfile`.
+    @_documentation(visibility: internal)
     public var gossipPace = GossipPace.lan
     /// The maximum UDP payload for gossip, in bytes. Defaults to 1,400. Lower it for tunnels.
     public var gossipPacketBytes = 1400

@@ -8,33 +8,47 @@ extension ClusterNodeConfiguration {
         public var certificateFile: String
         public var privateKeyFile: String
         /// The CA certificates for verifying other nodes.
-        public var authorityFile: String
+        public var caFile: String
         /// The certificate and its chain in memory. If set, `certificateFile` is ignored.
         public var certificatePEM: InMemoryPEM?
         /// The private key in memory. If set, `privateKeyFile` is ignored.
         public var privateKeyPEM: InMemoryPEM?
-        /// The CA certificates in memory. If set, `authorityFile` is ignored.
-        public var authorityPEM: InMemoryPEM?
+        /// The CA certificates in memory. If set, `caFile` is ignored.
+        public var caPEM: InMemoryPEM?
 
-        public init(certificateFile: String, privateKeyFile: String, authorityFile caFile: String) {
+        /// An earlier name of `caFile`.
+        @_documentation(visibility: internal)
+        public var authorityFile: String {
+            get { self.caFile }
+            set { self.caFile = newValue }
+        }
+
+        /// Creates link certificates from the paths of PEM files.
+        public init(certificateFile: String, privateKeyFile: String, caFile: String) {
             self.certificateFile = certificateFile
             self.privateKeyFile = privateKeyFile
-            self.authorityFile = caFile
+            self.caFile = caFile
+        }
+
+        /// The same initializer with an earlier label.
+        @_documentation(visibility: internal)
+        public init(certificateFile: String, privateKeyFile: String, authorityFile caFile: String) {
+            self.init(certificateFile: certificateFile, privateKeyFile: privateKeyFile, caFile: caFile)
         }
 
         /// Creates link certificates in memory. Their paths are empty.
-        public init(certificatePEM: InMemoryPEM, privateKeyPEM: InMemoryPEM, authorityPEM: InMemoryPEM) {
-            self.init(certificateFile: "", privateKeyFile: "", authorityFile: "")
+        public init(certificatePEM: InMemoryPEM, privateKeyPEM: InMemoryPEM, caPEM: InMemoryPEM) {
+            self.init(certificateFile: "", privateKeyFile: "", caFile: "")
             self.certificatePEM = certificatePEM
             self.privateKeyPEM = privateKeyPEM
-            self.authorityPEM = authorityPEM
+            self.caPEM = caPEM
         }
 
         var sources: LinkCredentials.CertificateFiles {
             LinkCredentials.CertificateFiles(
                 certificate: PEMSource(self.certificatePEM, or: self.certificateFile),
                 privateKey: PEMSource(self.privateKeyPEM, or: self.privateKeyFile),
-                ca: PEMSource(self.authorityPEM, or: self.authorityFile)
+                ca: PEMSource(self.caPEM, or: self.caFile)
             )
         }
     }

@@ -22,7 +22,7 @@ struct InMemoryPEMTests {
             .init(
                 certificatePEM: self.certificate,
                 privateKeyPEM: self.key,
-                authorityPEM: self.ca,
+                caPEM: self.ca,
                 clientCertificates: .required
             )
         }
@@ -64,7 +64,7 @@ struct InMemoryPEMTests {
         let server = ServerAddress(transport, host: "localhost", port: port)
         var client = MQTTClientConfiguration(servers: [server], clientID: "press")
         client.logger = self.log.logger
-        client.reconnect.isOn = false
+        client.reconnect.isEnabled = false
         client.tls.trustPEM = identity.ca
         client.tls.certificatePEM = identity.certificate
         client.tls.privateKeyPEM = identity.key
@@ -78,7 +78,7 @@ struct InMemoryPEMTests {
             clientID: "gateway",
             outgoing: ["plant/#"]
         )
-        bridge.authorityPEM = identity.ca
+        bridge.caPEM = identity.ca
         bridge.certificatePEM = identity.certificate
         bridge.privateKeyPEM = identity.key
         return bridge
@@ -181,8 +181,8 @@ struct InMemoryPEMTests {
         func member(_ name: String, join: [String]) throws -> ClusterNodeConfiguration {
             var node = ClusterNodeConfiguration.test(name, join: join)
             let own = try self.identity(name)
-            node.linkCertificates = .init(certificatePEM: own.certificate, privateKeyPEM: own.key, authorityPEM: own.ca)
-            (node.gossipPace, node.linkLogger) = (.wan, self.log.logger)
+            node.linkCertificates = .init(certificatePEM: own.certificate, privateKeyPEM: own.key, caPEM: own.ca)
+            (node.gossipProfile, node.linkLogger) = (.wan, self.log.logger)
             return node
         }
         try await Self.run(member("a", join: [])) { first in

@@ -14,7 +14,7 @@ struct GossipOptionsTests {
     @Test("the default gossip settings are those of the LAN profile", arguments: [[], ["--gossip-profile", "lan"]])
     func defaults(arguments: [String]) throws {
         let node = try NodeOptions.parse(arguments).configuration
-        #expect(node.gossipProfile == .lan)
+        #expect(node.gossipTiming == .lan)
         #expect(node.gossipPacketBytes == 1_400)
         #expect(!node.compressesGossip)
     }
@@ -24,7 +24,7 @@ struct GossipOptionsTests {
         arguments: [("wan", GossipProfile.wan), ("local", .local)]
     )
     func profiles(name: String, profile: GossipProfile) throws {
-        #expect(try NodeOptions.parse(["--gossip-profile", name]).configuration.gossipProfile == profile)
+        #expect(try NodeOptions.parse(["--gossip-profile", name]).configuration.gossipTiming == profile)
     }
 
     @Test(

@@ -21,7 +21,7 @@ struct Program {
         }
         var configuration = BrokerConfiguration()
         configuration.listeners = [.init(host: "127.0.0.1", port: 1883)]
-        configuration.access.authenticator = Judge(accounts: accounts)
+        configuration.access.authenticator = AccountAuthenticator(accounts: accounts)
         let broker = try await Broker.start(configuration: configuration)
         print("clients can connect to 127.0.0.1:1883")
         try await broker.run()

@@ -1,5 +1,4 @@
 import LocalBroker
-import Protocol
 
 /// A broker that validates orders, and prints when clients connect and disconnect.
 ///

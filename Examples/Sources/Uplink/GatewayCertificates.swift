@@ -21,17 +21,17 @@ struct GatewayCertificates {
         let tls = BrokerConfiguration.Listener.TLSOptions(
             certificatePEM: self.identity,
             privateKeyPEM: self.identity,
-            authorityPEM: self.deviceCA,
+            caPEM: self.deviceCA,
             clientCertificates: .required
         )
         configuration.broker.listeners = [.init(name: "mqtts", host: "0.0.0.0", port: 8883, tls: tls)]
         configuration.linkCertificates = .init(
             certificatePEM: self.identity,
             privateKeyPEM: self.identity,
-            authorityPEM: self.gatewayCA
+            caPEM: self.gatewayCA
         )
         for index in configuration.bridges.indices {
-            configuration.bridges[index].authorityPEM = self.headquartersCA
+            configuration.bridges[index].caPEM = self.headquartersCA
             configuration.bridges[index].certificatePEM = self.identity
             configuration.bridges[index].privateKeyPEM = self.identity
         }

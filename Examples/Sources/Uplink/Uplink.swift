@@ -5,6 +5,7 @@ import Dunlin
 ///     swift run Uplink mqtts://hq.example.org
 @main struct Uplink {
     static func main() async throws {
+        if try await RemoteSite.run(Array(CommandLine.arguments.dropFirst())) { return }
         var configuration = ClusterNodeConfiguration()
         configuration.broker.storage = .directory("uplink-data")
         configuration.bridges = [

@@ -22,10 +22,10 @@ public struct ReadingOptions: Hashable, Sendable {
         get { self.needsAll }
         set { self.needsAll = newValue }
     }
-    /// Another name for `keepsSubscription`.
+    /// An earlier name of `keepsSubscription`.
     @_documentation(visibility: internal)
     public var keeps: Bool
-    /// Another name for `requiresAllFilters`.
+    /// An earlier name of `requiresAllFilters`.
     @_documentation(visibility: internal)
     public var needsAll: Bool
     /// The maximum number of unread QoS 0 messages. Defaults to 10,000. At the limit, the oldest are dropped.

@@ -1,4 +1,4 @@
-@_exported public import DunlinFiles
+public import DunlinFiles
 import NIOCore
 import NIOSSL
 import Support

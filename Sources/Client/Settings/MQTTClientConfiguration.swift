@@ -175,10 +175,10 @@ public struct Reconnect: Sendable {
         get { self.endsWithoutFirst }
         set { self.endsWithoutFirst = newValue }
     }
-    /// Another name for `isEnabled`.
+    /// An earlier name of `isEnabled`.
     @_documentation(visibility: internal)
     public var isOn = true
-    /// Another name for `requiresInitialConnection`.
+    /// An earlier name of `requiresInitialConnection`.
     @_documentation(visibility: internal)
     public var endsWithoutFirst = false
     /// The maximum delay after all servers have failed once, in seconds. Defaults to 0.5, and doubles each round.

@@ -51,7 +51,7 @@ extension ClusterNode {
         for listener in self.configuration.broker.listeners {
             self.certificateFiles.set(
                 certificate: listener.tls?.certificateSource,
-                ca: listener.tls?.authoritySource,
+                ca: listener.tls?.caSource,
                 of: .listener(listener.name)
             )
         }
@@ -66,7 +66,7 @@ extension ClusterNode {
         for bridge in bridges where bridge.mayRun(on: self.name) {
             self.certificateFiles.set(
                 certificate: bridge.certificateSource,
-                ca: bridge.authoritySource,
+                ca: bridge.caSource,
                 of: .bridge(bridge.name)
             )
         }

@@ -14,13 +14,13 @@ public struct ConsoleConfiguration: Sendable {
     /// A PEM file with the certificate's private key. It is reloaded when it changes.
     public var privateKeyFile: String?
     /// CA certificates in PEM that supply intermediates that `certificateFile` lacks.
-    public var authorityFile: String?
+    public var caFile: String?
     /// The certificate and its chain in memory. If set, `certificateFile` is ignored.
     public var certificatePEM: InMemoryPEM?
     /// The private key in memory. If set, `privateKeyFile` is ignored.
     public var privateKeyPEM: InMemoryPEM?
-    /// The CA certificates in memory. If set, `authorityFile` is ignored.
-    public var authorityPEM: InMemoryPEM?
+    /// The CA certificates in memory. If set, `caFile` is ignored.
+    public var caPEM: InMemoryPEM?
     /// The minimum TLS version for HTTPS clients. Defaults to TLS 1.2.
     public var minimumTLSVersion: BrokerConfiguration.Listener.TLSOptions.Version = .v12
     /// The HTTP clients that need no credentials. Defaults to `.loopback`.
@@ -41,6 +41,13 @@ public struct ConsoleConfiguration: Sendable {
     /// The users in the password file or directory who have the `view` permission.
     public var viewers: [String] = []
     public var logger = Logger(label: "dunlin.console")
+
+    /// An earlier name of `caFile`.
+    @_documentation(visibility: internal)
+    public var authorityFile: String? {
+        get { self.caFile }
+        set { self.caFile = newValue }
+    }
 
     public init() {}
 

@@ -233,7 +233,7 @@ struct SQLiteStorageTests {
             try FileManager.default.moveItem(atPath: self.path(directory), toPath: self.path(directory) + ".new")
             try Data("x".utf8).write(to: URL(fileURLWithPath: self.path(directory) + "-wal"))
             let storage = try await SQLiteStorage.open(directory: directory)
-            #expect(storage.damage?.kept == 3)
+            #expect(storage.corruption?.recoveredValues == 3)
             #expect(try await storage.all(.retained).count == 3)
             try await storage.close()
             let again = try await SQLiteStorage.open(directory: directory)

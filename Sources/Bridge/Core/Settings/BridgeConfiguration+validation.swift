@@ -153,7 +153,7 @@ extension BridgeConfiguration {
 
     private func validateTexts() throws(BridgeConfigurationError) {
         let texts: [(key: String, text: String?)] = [
-            ("user", self.userName), ("password-file", self.passwordFile), ("tls-ca", self.authorityFile),
+            ("user", self.userName), ("password-file", self.passwordFile), ("tls-ca", self.caFile),
             ("tls-cert", self.certificateFile), ("tls-key", self.privateKeyFile), ("tls-name", self.serverName),
             ("proxy-user", self.proxyUserName), ("proxy-password-file", self.proxyPasswordFile),
         ]
@@ -200,7 +200,7 @@ extension BridgeConfiguration {
         }
         guard !servers.contains(where: \.isEncrypted) else { return }
         let settings: [(key: String, isSet: Bool)] = [
-            ("tls-ca", self.authoritySource != nil), ("tls-cert", self.certificateSource != nil),
+            ("tls-ca", self.caSource != nil), ("tls-cert", self.certificateSource != nil),
             ("tls-name", self.serverName != nil), ("alpn", !self.applicationProtocols.isEmpty),
         ]
         if let key: String = settings.first(where: \.isSet)?.key {

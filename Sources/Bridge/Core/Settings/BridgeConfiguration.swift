@@ -49,12 +49,12 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// A file that contains the password. It is read before each connection attempt.
     public var passwordFile: String?
     /// A PEM file or directory with the trusted certificate authorities; nil for those of the system.
-    public var authorityFile: String?
+    public var caFile: String?
     /// The client certificate with its chain, in PEM.
     public var certificateFile: String?
     public var privateKeyFile: String?
-    /// The trusted certificate authorities in memory. If set, `authorityFile` is ignored.
-    public var authorityPEM: InMemoryPEM?
+    /// The trusted certificate authorities in memory. If set, `caFile` is ignored.
+    public var caPEM: InMemoryPEM?
     /// The client certificate with its chain in memory. If set, `certificateFile` is ignored.
     public var certificatePEM: InMemoryPEM?
     /// The client certificate's private key in memory. If set, `privateKeyFile` is ignored.
@@ -126,7 +126,14 @@ public struct BridgeConfiguration: Hashable, Sendable {
         self.incoming = incoming
     }
 
-    package var authoritySource: PEMSource? { PEMSource(self.authorityPEM, or: self.authorityFile) }
+    /// An earlier name of `caFile`.
+    @_documentation(visibility: internal)
+    public var authorityFile: String? {
+        get { self.caFile }
+        set { self.caFile = newValue }
+    }
+
+    package var caSource: PEMSource? { PEMSource(self.caPEM, or: self.caFile) }
     package var certificateSource: PEMSource? { PEMSource(self.certificatePEM, or: self.certificateFile) }
     package var privateKeySource: PEMSource? { PEMSource(self.privateKeyPEM, or: self.privateKeyFile) }
 }

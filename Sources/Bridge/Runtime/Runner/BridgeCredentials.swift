@@ -20,10 +20,10 @@ struct BridgeCredentials: Sendable {
             configuration
         )
         var tls: ClientTLS = ClientTLS()
-        tls.trustFile = configuration.authorityFile
+        tls.trustFile = configuration.caFile
         tls.certificateFile = configuration.certificateFile
         tls.privateKeyFile = configuration.privateKeyFile
-        tls.trustPEM = configuration.authorityPEM
+        tls.trustPEM = configuration.caPEM
         tls.certificatePEM = configuration.certificatePEM
         tls.privateKeyPEM = configuration.privateKeyPEM
         tls.serverName = configuration.serverName
@@ -76,7 +76,7 @@ struct BridgeCredentials: Sendable {
 
     /// Finds the setting whose contents are at fault.
     private static func checkEachSource(_ configuration: BridgeConfiguration) throws(BridgeConfigurationError) {
-        if let source: PEMSource = configuration.authoritySource, !source.isDirectory {
+        if let source: PEMSource = configuration.caSource, !source.isDirectory {
             _ = try Self.load(source.label, "tls-ca", of: configuration) { try ClientPEM.certificates(source) }
         }
         if let source: PEMSource = configuration.certificateSource {

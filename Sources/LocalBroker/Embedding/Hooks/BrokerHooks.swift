@@ -5,7 +5,7 @@ public import Protocol
 /// Hooks run on the client's node, after limits, the ACL and the authorizer. Configure the same hooks on every node.
 /// While a hook runs, the client's later packets wait, including PINGREQ, so a slow hook can make the client time out.
 ///
-/// If a hook throws or exceeds ``timeoutSeconds``, the broker logs the failure and does not deliver the message. An
+/// If a hook throws or exceeds ``timeout``, the broker logs the failure and does not deliver the message. An
 /// MQTT 5 client receives 0x83. An MQTT 3 client that expects an acknowledgement is disconnected, so that it
 /// retransmits. A subscription fails with 0x83, or 0x80 in MQTT 3.1.1.
 ///

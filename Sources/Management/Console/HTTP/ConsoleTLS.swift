@@ -21,7 +21,7 @@ final class ConsoleTLS: Sendable {
             if settings.certificatePEM == nil, settings.privateKeyPEM == nil { return nil }
             throw TLSFileError("HTTPS requires both certificatePEM and privateKeyPEM")
         }
-        let ca: PEMSource? = PEMSource(settings.authorityPEM, or: settings.authorityFile)
+        let ca: PEMSource? = PEMSource(settings.caPEM, or: settings.caFile)
         let version: TLSVersion = settings.minimumTLSVersion == .v13 ? .tlsv13 : .tlsv12
         self.minimumVersion = version
         self.certificate = certificate

@@ -9,11 +9,20 @@ import Synchronization
 /// database is complete only together with the other files in the directory.
 public final class SQLiteStorage: Storage {
     /// A report of corruption found in a database.
+    ///
+    /// `reason` describes the corruption, `path` is where the corrupt database was moved, and `recoveredValues` is the
+    /// number of values recovered into the new database.
+    public typealias Corruption = Damage
+
+    /// An earlier name of `Corruption`.
+    @_documentation(visibility: internal)
     public struct Damage: Sendable, Equatable {
         public var reason: String
         /// The path to which the corrupt database was moved.
         public var path: String
         /// The number of values recovered into the new database.
+        public var recoveredValues: Int { self.kept }
+        /// An earlier name of `recoveredValues`.
         public var kept: Int
 
         package init(reason: String, path: String, kept: Int) {
@@ -31,6 +40,9 @@ public final class SQLiteStorage: Storage {
     private static let checkTime = Duration.milliseconds(500)
 
     /// The corruption found when the database was opened, if any.
+    public var corruption: Corruption? { self.damage }
+    /// An earlier name of `corruption`.
+    @_documentation(visibility: internal)
     public let damage: Damage?
     /// The name of the missing log file, if the database was copied from a running node without it.
     package let missingLog: String?

@@ -39,7 +39,7 @@ struct BridgeKey: Sendable {
         Self.text("user", \.userName),
         Self.text("password", \.password),
         Self.text("password-file", \.passwordFile),
-        Self.text("tls-ca", \.authorityFile),
+        Self.text("tls-ca", \.caFile),
         Self.text("tls-cert", \.certificateFile),
         Self.text("tls-key", \.privateKeyFile),
         Self.text("tls-name", \.serverName),

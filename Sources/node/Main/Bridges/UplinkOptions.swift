@@ -80,7 +80,7 @@ struct UplinkOptions: ParsableArguments {
         bridge.stateTopic = self.uplinkStateTopic
         bridge.userName = self.uplinkUser
         bridge.passwordFile = self.uplinkPasswordFile?.path
-        bridge.authorityFile = self.uplinkTlsCa?.path
+        bridge.caFile = self.uplinkTlsCa?.path
         bridge.certificateFile = self.uplinkTlsCert?.path
         bridge.privateKeyFile = self.uplinkTlsKey?.path
         return bridge

@@ -91,7 +91,7 @@ struct TranslatedBridge {
             }
             return
         }
-        self.configuration.authorityFile = ca?.value
+        self.configuration.caFile = ca?.value
         self.configuration.certificateFile = section["bridge_certfile"]?.value
         self.configuration.privateKeyFile = section["bridge_keyfile"]?.value
         self.configuration.applicationProtocols = section["bridge_alpn"].map { [$0.value] } ?? []

@@ -77,7 +77,7 @@ extension NodeOptions {
         configuration.tokenFile = self.console.consoleTokenFile?.path
         configuration.certificateFile = self.tls.tlsCert?.path
         configuration.privateKeyFile = self.tls.tlsKey?.path
-        configuration.authorityFile = self.tls.tlsCa?.path
+        configuration.caFile = self.tls.tlsCa?.path
         configuration.minimumTLSVersion = self.tls.tlsMinVersion.version
         configuration.passwordFile = self.access.passwordFile?.path
         configuration.users = self.console.consoleUser

@@ -227,7 +227,7 @@ struct ClusterOptions: OptionsWithTraits {
         guard let certificate = self.linkTlsCert, let key = self.linkTlsKey, let ca = self.linkTlsCa else {
             return nil
         }
-        return .init(certificateFile: certificate.path, privateKeyFile: key.path, authorityFile: ca.path)
+        return .init(certificateFile: certificate.path, privateKeyFile: key.path, caFile: ca.path)
     }
 
     var hasKey: Bool { self.clusterKeyFile != nil || self.clusterSecret != nil }

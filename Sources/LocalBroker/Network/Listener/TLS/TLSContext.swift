@@ -34,7 +34,7 @@ final class TLSContext: Sendable {
     /// The sources of the certificate, key, CAs and revocation lists that are configured.
     var files: [PEMSource] {
         [self.options.certificateSource, self.options.privateKeySource]
-            + [self.options.authoritySource, self.options.revocationFile.map(PEMSource.file)].compactMap { $0 }
+            + [self.options.caSource, self.options.revocationFile.map(PEMSource.file)].compactMap { $0 }
     }
 
     /// When the broker's certificate expires, in seconds since the Unix epoch.
@@ -63,7 +63,7 @@ final class TLSContext: Sendable {
     /// Logs problems that do not prevent the use of the files.
     func logWarnings(nowSeconds: Int, logger: Logger) {
         for warning in self.revoked?.warnings(nowSeconds: nowSeconds) ?? [] { logger.warning("\(warning)") }
-        if self.options.clientCertificates == .none, let source: PEMSource = self.options.authoritySource {
+        if self.options.clientCertificates == .none, let source: PEMSource = self.options.caSource {
             logger.info(
                 """
                 \(source.name(as: "CA")) only completes the server's chain; clients are not asked for certificates \
@@ -104,7 +104,7 @@ final class TLSContext: Sendable {
         isWebSocket: Bool
     ) throws(TLSFileError) -> State {
         var authorities: [NIOSSLCertificate] = []
-        if let source = options.authoritySource { authorities = try TLSFiles.certificates(source, what: "CA") }
+        if let source = options.caSource { authorities = try TLSFiles.certificates(source, what: "CA") }
         let (chain, key) = try TLSFiles.identity(
             certificate: options.certificateSource,
             privateKey: options.privateKeySource,
@@ -121,7 +121,7 @@ final class TLSContext: Sendable {
         configuration.shutdownTimeout = .seconds(2)
         if options.clientCertificates != .none {
             guard !authorities.isEmpty else {
-                let setting: String = options.certificatePEM == nil ? "a CA file" : "authorityPEM or authorityFile"
+                let setting: String = options.certificatePEM == nil ? "a CA file" : "caPEM or caFile"
                 throw TLSFileError("verifying client certificates requires \(setting)")
             }
             configuration.trustRoots = .certificates(authorities)

@@ -24,13 +24,13 @@ extension BrokerConfiguration.Listener {
         /// The certificate's private key, in PEM, without a passphrase.
         public var privateKeyFile: String
         /// CA certificates in PEM. They verify clients and supply intermediates that `certificateFile` lacks.
-        public var authorityFile: String?
+        public var caFile: String?
         /// The certificate and its chain in memory. If set, `certificateFile` is ignored.
         public var certificatePEM: InMemoryPEM?
         /// The private key in memory. If set, `privateKeyFile` is ignored.
         public var privateKeyPEM: InMemoryPEM?
-        /// The CA certificates in memory. If set, `authorityFile` is ignored.
-        public var authorityPEM: InMemoryPEM?
+        /// The CA certificates in memory. If set, `caFile` is ignored.
+        public var caPEM: InMemoryPEM?
         public var clientCertificates: ClientCertificates
         /// Whether the common name of a client's valid certificate is its user name, in place of the one in CONNECT.
         public var userNameFromCertificate: Bool
@@ -46,6 +46,13 @@ extension BrokerConfiguration.Listener {
         /// CPU time.
         public var recordSize: Int = 16_384
 
+        /// An earlier name of `caFile`.
+        @_documentation(visibility: internal)
+        public var authorityFile: String? {
+            get { self.caFile }
+            set { self.caFile = newValue }
+        }
+
         package static let recordSizes: ClosedRange<Int> = 512...16_384
 
         /// Creates TLS options with the given certificate and private key.
@@ -59,7 +66,7 @@ extension BrokerConfiguration.Listener {
         ) {
             self.certificateFile = certificateFile
             self.privateKeyFile = privateKeyFile
-            self.authorityFile = authorityFile
+            self.caFile = authorityFile
             self.clientCertificates = clientCertificates
             self.userNameFromCertificate = userNameFromCertificate
             self.minimumVersion = minimumVersion
@@ -69,17 +76,17 @@ extension BrokerConfiguration.Listener {
         public init(
             certificatePEM: InMemoryPEM,
             privateKeyPEM: InMemoryPEM,
-            authorityPEM: InMemoryPEM? = nil,
+            caPEM: InMemoryPEM? = nil,
             clientCertificates: ClientCertificates = .none
         ) {
             self.init(certificateFile: "", privateKeyFile: "", clientCertificates: clientCertificates)
             self.certificatePEM = certificatePEM
             self.privateKeyPEM = privateKeyPEM
-            self.authorityPEM = authorityPEM
+            self.caPEM = caPEM
         }
 
         package var certificateSource: PEMSource { PEMSource(self.certificatePEM, or: self.certificateFile) }
         package var privateKeySource: PEMSource { PEMSource(self.privateKeyPEM, or: self.privateKeyFile) }
-        package var authoritySource: PEMSource? { PEMSource(self.authorityPEM, or: self.authorityFile) }
+        package var caSource: PEMSource? { PEMSource(self.caPEM, or: self.caFile) }
     }
 }

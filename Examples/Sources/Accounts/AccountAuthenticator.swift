@@ -1,16 +1,15 @@
 import LocalBroker
-import Protocol
 
 /// Authenticates clients. The broker calls it concurrently, so a slow login delays only its own client.
-struct Judge: Authenticator {
+struct AccountAuthenticator: Authenticator {
     let accounts: AccountDatabase
 
     func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
         do {
             let account = try await self.accounts.account(of: request.userName ?? "")
             // Verify even for unknown users, so that timing does not reveal which accounts exist.
-            let isRight = await (account?.hash ?? .nobody).verify(request.password ?? [])
-            guard isRight, let account else { return .refuse(.badUserNameOrPassword) }
+            let isValid = await (account?.hash ?? .dummy).verify(request.password ?? [])
+            guard isValid, let account else { return .refuse(.badUserNameOrPassword) }
             return .accept(AcceptedClient(userName: request.userName, grant: account.grant))
         } catch {
             // A temporary error, so the client retries.
