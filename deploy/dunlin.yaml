@@ -29,6 +29,9 @@
 #ws-path: /mqtt
 #ws-origin: [https://example.org]
 
+# HTTP proxies whose X-Forwarded-For header gives the address of a WebSocket client. Default: none.
+#ws-trusted-proxy: [10.0.0.4]
+
 # Address of each listener. Default: the value of bind.
 #mqtt-bind: 127.0.0.1
 #mqtts-bind: 192.168.1.10
@@ -195,6 +198,12 @@
 
 # Refuse messages and wills whose topic has a control character, which makes some subscribers disconnect.
 #strict-topics: false
+
+# Expiry intervals for messages that have none. The first matching filter applies. Default: none.
+#message-expiry: ["commands/#=5m"]
+
+# Topics whose messages get user properties with the arrival time, client ID and user name. Default: none.
+#stamp: ["plant/#"]
 
 # Client IDs: whether to accept an empty ID and assign one, the prefix of assigned IDs, and whether to replace each
 # client's ID with its user name.
