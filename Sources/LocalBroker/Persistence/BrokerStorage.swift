@@ -450,8 +450,13 @@ struct BrokerStorage: Sendable {
     func run(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
         // Only a data directory gets a thread. A replica may be promoted when file descriptors are scarce, and NIO
         // traps if it cannot create an event loop.
-        guard self.writer.space != nil else { return await self.writeAndClose(mailboxes, on: loop) }
-        await StorageThread.run { await self.writeAndClose(mailboxes, on: $0) }
+        if self.writer.space != nil {
+            await StorageThread.run { await self.writeAndClose(mailboxes, on: $0) }
+        } else if self.storage is SQLiteStorage {
+            await withTaskExecutorPreference(StorageExecutor()) { await self.writeAndClose(mailboxes, on: loop) }
+        } else {
+            await self.writeAndClose(mailboxes, on: loop)
+        }
     }
 
     private func writeAndClose(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
