@@ -109,8 +109,7 @@ struct PendingChanges: Sendable {
     private mutating func put(_ value: StoredValue, isNew: Bool) {
         let key = value.key
         self.willChange(key)
-        let isNew = self.changes[key].map(\.isNew) ?? isNew
-        self.changes[key] = Change(value: value, isNew: isNew)
+        self.changes[key, default: Change(value: nil, isNew: isNew)].value = value
     }
 
     /// Shards submit their changes at the end of a tick, so a topic's values may arrive out of timestamp order.
@@ -125,8 +124,8 @@ struct PendingChanges: Sendable {
 
     private mutating func delete(_ key: StorageKey) {
         self.willChange(key)
-        if self.changes[key]?.isNew == true {
-            self.changes[key] = nil
+        if let index = self.changes.index(forKey: key), self.changes.values[index].isNew {
+            self.changes.remove(at: index)
         } else {
             self.changes[key] = Change(value: nil, isNew: false)
         }
