@@ -38,11 +38,23 @@ package enum LEB128 {
         at offset: inout Int,
         bytesMax: Int = LEB128.bytesMax
     ) throws(Failure) -> UInt64? where Bytes.Index == Int {
+        try Self.read(at: &offset, end: bytes.endIndex, bytesMax: bytesMax) { bytes[$0] }
+    }
+
+    /// Reads a number from a source that is not a collection. `byteAt` is called only with positions before `end`.
+    @inlinable
+    @inline(__always)
+    package static func read(
+        at offset: inout Int,
+        end: Int,
+        bytesMax: Int,
+        byteAt: (Int) -> UInt8
+    ) throws(Failure) -> UInt64? {
         var value: UInt64 = 0
         var shift: UInt64 = 0
         var position = offset
-        while position < bytes.endIndex {
-            let byte = bytes[position]
+        while position < end {
+            let byte = byteAt(position)
             position += 1
             let bits = UInt64(byte & 0x7F)
             if shift == 63, bits > 1 { throw .exceeds64Bits }

@@ -19,9 +19,9 @@ enum LinkInteger {
         bytesMax: Int = LEB128.bytesMax
     ) throws(LinkError) -> UInt64? {
         do throws(LEB128.Failure) {
-            // A span is not a collection. `LEB128.read` stops at the end of the buffer, and offsets are never negative.
-            return try span.withUnsafeBytes { (bytes: UnsafeRawBufferPointer) throws(LEB128.Failure) -> UInt64? in
-                try LEB128.read(bytes, at: &offset, bytesMax: bytesMax)
+            return try LEB128.read(at: &offset, end: span.byteCount, bytesMax: bytesMax) {
+                // The load is bounds-checked, and every bit pattern is a valid byte.
+                span.unsafeLoad(fromByteOffset: $0, as: UInt8.self)
             }
         } catch {
             switch error {

@@ -23,7 +23,7 @@ final class Connection: ChannelInboundHandler {
     // misses rather than by CPU time.
 
     let shard: Shard
-    var session: Session?
+    @exclusivity(unchecked) var session: Session?
     @exclusivity(unchecked) var outbound = SendBuffer()
     /// The connection will be flushed at the end of the tick.
     var isDirty = false
@@ -92,7 +92,7 @@ final class Connection: ChannelInboundHandler {
     /// Nil unless live messages may have to wait for retained ones.
     var retainedGate: RetainedGate?
     /// Nil without `--failover-replay`.
-    var replay: ReplayProgress?
+    @exclusivity(unchecked) var replay: ReplayProgress?
     var willGate: WillGate?
 
     init(shard: Shard, listener: ListenerContext) {
