@@ -30,9 +30,17 @@ final class DiskReserve: Sendable {
 
     private let directory: String
     private let lastVacuum: Mutex<ContinuousClock.Instant?> = Mutex(nil)
+    private let isUsed: Atomic<Bool> = Atomic(false)
 
     init(directory: String) {
         self.directory = directory
+    }
+
+    /// Whether the file is kept filled, as for a broker's own database. Replicas have no reserve.
+    var isInUse: Bool { self.isUsed.load(ordering: .relaxed) }
+
+    func beginUse() {
+        self.isUsed.store(true, ordering: .relaxed)
     }
 
     private var databasePath: String { self.directory + "/" + SQLiteStorage.fileName }
@@ -61,7 +69,7 @@ final class DiskReserve: Sendable {
         return self.measure(database)
     }
 
-    /// Uses the reserve to repeat a write that failed for lack of space.
+    /// Repeats a write that failed for lack of space, with the space of the reserve and of the write-ahead log.
     ///
     /// Deleting rows can take as much space in the write-ahead log as the rows themselves. If the changes still do not
     /// fit, the deletions are therefore committed first, in smaller transactions. Repeating them later is harmless.
@@ -74,7 +82,7 @@ final class DiskReserve: Sendable {
         self.release()
         defer {
             log.restart(database)
-            _ = self.maintain(database, log: log)
+            if self.isInUse { _ = self.maintain(database, log: log) }
         }
         log.restart(database)
         if (try? commit(changes)) != nil { return }

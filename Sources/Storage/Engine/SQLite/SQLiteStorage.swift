@@ -61,8 +61,6 @@ public final class SQLiteStorage: Storage {
     private let lock: DirectoryLock
     private let state: Mutex<State>
     private let reserve: DiskReserve
-    /// Whether the disk reserve is in use, as for a broker's own database. Replicas have no reserve.
-    private let usesReserve: Atomic<Bool> = Atomic(false)
     /// Shrinks the database of a promoted replica; nil for other databases.
     private let vacuum: Mutex<IncrementalVacuum?> = Mutex(nil)
 
@@ -183,7 +181,8 @@ public final class SQLiteStorage: Storage {
         do {
             try changeLog.commit(changes, isDurable: isDurable, keepsLogging: true, database)
         } catch let error as DatabaseError {
-            guard self.usesReserve.load(ordering: .relaxed), let wal,
+            // A promoted replica has no reserve, but its host may be waiting for the space that its deletions free.
+            guard self.reserve.isInUse || self.vacuum.withLock({ $0 != nil }), let wal,
                 error.kind == .full || WriteObstacle.find(in: self.directory) == .full
             else { throw error }
             try changeLog.commitOnFullDisk(changes, isDurable: isDurable, reserve: self.reserve, wal: wal, database)
@@ -322,7 +321,7 @@ public final class SQLiteStorage: Storage {
     /// Refills the disk reserve and measures the remaining space; nil if it is unknown. After the first call, a write
     /// to a full disk may commit its deletions separately.
     package func maintainReserve() async -> DiskSpace? {
-        self.usesReserve.store(true, ordering: .relaxed)
+        self.reserve.beginUse()
         return try? await self.withChangeLog { changeLog, database -> DiskSpace? in
             if self.tracker.withLock({ $0.hasFault(.checkpoint) }), let wal: DatabaseLog = self.access.log {
                 self.checkpoint(wal, database)
