@@ -53,9 +53,12 @@ final class ReplayConfirmer: Sendable {
     private func needsRequest(_ process: Process, sentCount: UInt64, now: UInt64) -> Bool {
         var peer = self.peers.withLock { $0[process] } ?? Peer()
         guard peer.isSupported, !peer.isPending else { return false }
-        peer.isPending = peer.sentCount != sentCount && self.replay.withTickets { $0.hasOpenSubscribers(at: process) }
-        peer.sentCount = sentCount
-        if !peer.isPending { self.replay.withTickets { $0.confirmations[process] = now } }
+        if peer.sentCount == sentCount {
+            self.replay.withTickets { $0.confirmations[process] = now }
+        } else {
+            // Without a known subscriber the messages stay unconfirmed, because its report may still be in transit.
+            peer.isPending = self.replay.withTickets { $0.hasOpenSubscribers(at: process) }
+        }
         self.peers.withLock { $0[process] = peer }
         return peer.isPending
     }

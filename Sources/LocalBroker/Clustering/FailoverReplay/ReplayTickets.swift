@@ -144,7 +144,11 @@ package struct ReplayTickets: Sendable {
                 self.use([subscriber.key], .byAlias, now: now)
             }
         }
-        let reportTime = self.reportTimes[subscriber.key] ?? now
+        let (process, reportTime) = (subscriber.key.process, self.reportTimes[subscriber.key] ?? now)
+        // Nothing is confirmed while a peer has no subscribers. Its first one cannot have missed earlier messages.
+        if subscriber.isOpen, !self.hasOpenSubscribers(at: process), let time = subscriber.subscribedAt {
+            self.confirmations[process] = max(self.confirmations[process] ?? 0, time.shifted(by: shift))
+        }
         self.add(subscriber, shift: shift)
         guard self.subscribers[subscriber.key]?.isOpen == true else { return self.open.remove(subscriber.key) }
         self.reportTimes[subscriber.key] = reportTime

@@ -152,6 +152,20 @@ struct ReplayTicketsTests {
         #expect(starts == [[49_900], [49_900], [47_000], [39_900]])
     }
 
+    @Test(
+        "a failover replay starts at a node's first subscription, unless the node has confirmed later messages",
+        arguments: [(nil, 47_000), (1_000, 47_000), (48_000, 48_000)] as [(UInt64?, UInt64)]
+    )
+    mutating func firstSubscription(confirmed: UInt64?, start: UInt64) {
+        self.tickets.confirmations[self.failed] = confirmed
+        for (identity, time): (UInt64, UInt64) in [(1, 46_000), (2, 48_500)] {
+            var subscriber = self.subscriber(identity)
+            subscriber.subscribedAt = time
+            self.tickets.addReported(subscriber, shift: 1_000, now: 49_600)
+        }
+        #expect(self.tickets.confirmed([self.failed: 50_000]).values.map(ReplayTicket.start) == [start])
+    }
+
     @Test("indistinguishable clients with new IDs start their failover replay at the furthest position of any of them")
     mutating func furthest() {
         for (identity, sequence): (UInt64, UInt64) in [(1, 30), (2, 10)] {
