@@ -72,6 +72,9 @@ final class SpaceGuard: Sendable {
     func measureIfDue(hasPendingChanges: Bool, hasObsoleteQueues: Bool) async {
         guard self.budget.withLock({ $0.needsMeasurement(now: .now) }) else { return }
         guard let space = await self.storage.maintainReserve() else { return }
+        // The cluster reports its replicas only later. Until then, a restart would shrink the capacity by their size.
+        let isFirst = self.queueSpace.withLock { $0.capacity == 0 }
+        let replicaBytes = isFirst ? self.storage.replicaBytes() : nil
         self.updateQueueSpace {
             $0.onDatabase(
                 size: space.database,
@@ -80,6 +83,7 @@ final class SpaceGuard: Sendable {
                 hasObsoleteQueues: hasObsoleteQueues,
                 now: .now()
             )
+            if let replicaBytes { $0.onReplicas(size: replicaBytes, used: 0, free: space.free, now: .now()) }
         }
         self.update { budget in
             if !hasPendingChanges { budget.onWritten() }

@@ -175,6 +175,28 @@ def test_a_promotion_fits_on_a_disk_that_is_two_thirds_full(cluster, tmp_path):
         disk.unmount()
 
 
+def test_the_replicas_on_a_disk_do_not_shrink_the_queue_limit_after_a_restart(cluster, tmp_path):
+    require(os.geteuid() == 0, "mounts need root")
+    disk = SmallDisk(tmp_path / "disk", "size=64m")
+    try:
+        first, second = start_pair(cluster, disk.data, tmp_path / "second")
+        own, other = Queues.create(first, 1, "own"), Queues.create(second, 1, "other")
+        own.fill(first, 1_650, 8_000)
+        other.fill(second, 1_650, 8_000)
+        assert in_step(first) and in_step(second)
+        for node in (first, second):
+            node.pause()
+        for node in (first, second):
+            node.kill()
+        # Without clustering, no heartbeat reports the replica, just as in a cluster node's first second.
+        alone = cluster.node(flags=["--data", str(disk.data), "--name", first.name], ports={"gossip": "off", "link": "off"})
+        own.fill(alone, 10, 8_000)
+        own.expect_all(alone)
+    finally:
+        cluster.stop()
+        disk.unmount()
+
+
 def test_a_client_can_fetch_its_queue_above_the_memory_high_water_mark(cluster, tmp_path):
     flags = ["--data", str(tmp_path / "data")]
     node = cluster.node(flags=flags, ports={"gossip": "off", "link": "off"})

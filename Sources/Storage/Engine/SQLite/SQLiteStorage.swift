@@ -57,7 +57,7 @@ public final class SQLiteStorage: Storage {
     private let tracker = Mutex(HealthTracker())
     /// The change log. Its mutex is locked only while the connection's lock is held.
     private let changeLog: Mutex<ChangeLog>
-    private let directory: String
+    let directory: String
     private let lock: DirectoryLock
     private let state: Mutex<State>
     private let reserve: DiskReserve
