@@ -134,4 +134,7 @@ def test_backlog_survives_the_destruction_of_the_active_gateway(
         uplinks[partner.name].restore()
 
         wait_until_drained(partner, node=partner.name)
+        if direction == "in":
+            # The final message could otherwise overtake the backlog that mosquitto still holds.
+            inbox.wait_for_messages(partner, len(NUMBERS))
         expect_numbers(inbox.collect(*ends(direction, partner, remote), 2), NUMBERS, 2)

@@ -263,11 +263,12 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     # Errors must not quote these; see test_identity_settings.py.
     texts |= {"cluster-secret", "auth-url", "auth-acl-url", "auth-superuser-url", "jwt-key-url"}
     paths |= {"auth-header-file", "auth-tls-ca"}
-    lists = {"join", "protocol-version"}
+    lists = {"join", "protocol-version", "ws-trusted-proxy"}
+    filters = {"failover-replay", "stamp"}
     paths |= {"console-token-file", "tls-cert", "tls-key", "tls-ca", "link-tls-cert", "link-tls-key", "link-tls-ca"}
     for key, (value, _source) in settings(run("config")).items():
         if key not in texts:
-            wrong = "" if key in paths else ";" if key in lists else "#/a" if key == "failover-replay" else ", ?"
+            wrong = "" if key in paths else ";" if key in lists else "#/a" if key in filters else ", ?"
             if value in ("true", "false"):
                 done = run(environment={f"DUNLIN_{key.replace('-', '_').upper()}": ", ?"})
             else:

@@ -235,6 +235,16 @@ class Inbox:
             # mosquitto 2.0.11 needs minutes to deliver a deep queue at QoS 2.
             flow.subscribe(topic, 1 if isinstance(broker, Mosquitto) else 2)
 
+    def wait_for_messages(self, node: Node, count: int) -> None:
+        """Only a queue that stops growing runs into the deadline."""
+
+        def length() -> int:
+            items = query(node, "clients")["items"]
+            return sum(item["queued_messages"] for item in items if item["id"] == self._client_id)
+
+        while (queued := length()) < count:
+            until(lambda: length() > queued, f"the inbox has more than {queued} of {count} messages")
+
     def collect(self, source: Broker, destination: Broker, qos: int) -> list[int]:
         """Publishes a final message at `source`, and returns the numbers that reach `destination` before it."""
         with Flow(source, unique("publisher"), clean=True) as flow:
