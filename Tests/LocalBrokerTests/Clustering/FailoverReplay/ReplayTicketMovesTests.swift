@@ -48,6 +48,7 @@ private struct MovingSite {
             self.clients[index].lastReceived = self.now
         }
         self.now += 200
+        self.confirmDeliveries()
         for node in self.nodes.indices where self.nodes[node].tickets.retireLeftovers(now: self.now) {
             self.report(from: node) { _ in }
         }
@@ -59,6 +60,15 @@ private struct MovingSite {
         case 4 where self.hasHalfOpenConnections: self.abandonConnection(of: client)
         case 4, 5, 6: self.end(client, ticket: nil)
         default: if self.clients[client].connection == nil { self.connect(client) }
+        }
+    }
+
+    /// Does the work of `ReplayConfirmer`, which has run since the last message.
+    private mutating func confirmDeliveries() {
+        for node in self.nodes.indices {
+            for process in self.peers(of: node).map({ self.nodes[$0].process }) {
+                self.nodes[node].tickets.confirmations[process] = self.now
+            }
         }
     }
 
