@@ -68,7 +68,7 @@ SCENARIOS: list[Scenario] = [
     Scenario("cross-node-q1", qos=1, messages=10_000, nodes=2, is_batched=True),
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
     Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
-    Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True),
+    Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True, is_batched=True),
     Scenario("retained-replay", qos=0, messages=20_000, is_replay=True),
     Scenario("connect-local", qos=0, messages=200, is_connect=True),
     Scenario("connect-cluster", qos=0, messages=200, nodes=2, is_connect=True),
@@ -188,11 +188,12 @@ class BatchClient(Client):
         self.take(2)
 
 
-def send_batches(nodes: list[ProfiledNode], messages: int) -> None:
+def send_batches(nodes: list[ProfiledNode], messages: int, is_persistent: bool) -> None:
     """Sends QoS 1 messages from the first node to the last. They compress equally well in every run."""
     topic = f"run{nodes[0].dumps}/pr/0/v"
     generator = random.Random(topic)
-    with closing(BatchClient(nodes[0])) as publisher, closing(BatchClient(nodes[-1])) as subscriber:
+    name = f"run{nodes[0].dumps}" if is_persistent else ""
+    with closing(BatchClient(nodes[0])) as publisher, closing(BatchClient(nodes[-1], name)) as subscriber:
         subscriber.subscribe(topic, qos=1)
         for _ in range(messages // BATCH_MESSAGES):
             payloads = [
@@ -220,7 +221,7 @@ def count(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> int:
     elif scenario.is_replay:
         replay_retained(nodes[0], messages)
     elif scenario.is_batched:
-        send_batches(nodes, messages)
+        send_batches(nodes, messages, scenario.is_persistent)
     else:
         send_messages(nodes, scenario, messages)
     return sum(node.take_count() for node in nodes)

@@ -189,7 +189,9 @@ def test_the_replicas_on_a_disk_do_not_shrink_the_queue_limit_after_a_restart(cl
         for node in (first, second):
             node.kill()
         # Without clustering, no heartbeat reports the replica, just as in a cluster node's first second.
-        alone = cluster.node(flags=["--data", str(disk.data), "--name", first.name], ports={"gossip": "off", "link": "off"})
+        alone = cluster.node(
+            flags=["--data", str(disk.data), "--name", first.name], ports={"gossip": "off", "link": "off"}
+        )
         own.fill(alone, 10, 8_000)
         own.expect_all(alone)
     finally:
