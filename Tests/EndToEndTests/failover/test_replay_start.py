@@ -51,10 +51,14 @@ def wait_for_subscribers(node, *peers):
     assert command("check", "--node", node.name, folder=node.control).returncode in (0, 1)
 
 
-def flood(node, texts):
+def flood(node, texts, batch=None):
+    """Uses one connection, because only its messages keep their order."""
+    batch = batch or len(texts)
     with Flow(node, "", clean=True) as flow:
-        flow.send(b"".join(wire.publish("plant/flow", text.encode(), version=4) for text in texts))
-        flow.publish("end", b"")
+        for start in range(0, len(texts), batch):
+            part = texts[start : start + batch]
+            flow.send(b"".join(wire.publish("plant/flow", text.encode(), version=4) for text in part))
+            flow.publish("end", b"")
 
 
 @pytest.mark.parametrize("returns_after", ["a second failover", "its own disconnect"])
@@ -121,8 +125,7 @@ def test_a_failover_replay_includes_messages_that_the_failed_node_had_not_yet_de
         shaping = "tc qdisc add dev eth0 root tbf rate 400kbit burst 4k latency 100ms"
         subprocess.run([*b.prefix, *shaping.split()], check=True)
         # Small batches let the node deliver and acknowledge while most messages are still in transit.
-        for index in range(0, len(sent), 10):
-            flood(b, sent[index : index + 10])
+        flood(b, sent, batch=10)
         first = [panel.message(*panel.packet()).payload.decode() for _ in range(80)]
         kill(a, b)
         first += remaining_payloads(panel)
