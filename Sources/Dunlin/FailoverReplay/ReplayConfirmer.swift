@@ -37,6 +37,7 @@ final class ReplayConfirmer: Sendable {
     /// Runs until its task is cancelled.
     func run() async {
         await withDiscardingTaskGroup { group in
+            // A timer keeps this work off the path of each message. The sleep throws only on cancellation.
             while (try? await Task.sleep(for: Self.interval)) != nil {
                 let now = self.node.broker.nowMilliseconds
                 if self.replay.withTickets({ $0.hasOpenSubscribers }) { await self.node.broker.finishTicks() }

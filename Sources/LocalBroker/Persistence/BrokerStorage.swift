@@ -453,6 +453,7 @@ struct BrokerStorage: Sendable {
         if self.writer.space != nil {
             await StorageThread.run { await self.writeAndClose(mailboxes, on: $0) }
         } else if self.storage is SQLiteStorage {
+            // The executor needs no file descriptor, and saves two thread hand-offs for each read.
             await withTaskExecutorPreference(StorageExecutor()) { await self.writeAndClose(mailboxes, on: loop) }
         } else {
             await self.writeAndClose(mailboxes, on: loop)

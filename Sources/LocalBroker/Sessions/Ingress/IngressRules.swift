@@ -4,8 +4,8 @@ import Protocol
 /// Decides the default expiry and the stamp of a message that enters the cluster.
 ///
 /// The rules apply once, on the publisher's node, after authorization and the publish hook. From then on the expiry and
-/// the stamp are ordinary parts of the message, so queues, replicas, peers and bridges need no special case. Duplicates
-/// and loops are recognized by identity or by topic and payload, which the rules never change.
+/// the stamp are ordinary parts of the message, except that a stamp is removed wherever it would exceed a packet size
+/// limit. Duplicates and loops are recognized by identity or by topic and payload, which the rules never change.
 struct IngressRules: Sendable {
     private let lifetimes: [(filter: [UInt8], milliseconds: UInt64)]
     private let stampedTopics: HookTopics
