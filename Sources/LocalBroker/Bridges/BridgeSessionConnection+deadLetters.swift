@@ -93,7 +93,7 @@ extension BridgeQueue {
         let bytes: Int = SpaceEstimate.row(MessageRecord.size(of: message))
         guard self.shard.shared.storage?.space?.fits(bytes: bytes) != false else { return false }
         guard self.makeRoom(for: message) else { return true }
-        if self.session.state.ledger != nil, message.id.isPresent {
+        if self.session.state.hasLedger, message.id.isPresent {
             self.shard.reconciler.queued.insert(message.id, in: self.session)
         }
         guard self.session.state.storedNumber != 0 else {

@@ -172,7 +172,7 @@ extension BrokerStorage {
                 session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? SessionQueue() : known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
-            if hadPeers || promotion != nil || session.state.history != nil {
+            if hadPeers || promotion != nil || session.state.hasHistory {
                 // With stored identifiers, all messages that may have been sent are already marked as in flight, so the
                 // ledger does not need the queue.
                 session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : SessionQueue())

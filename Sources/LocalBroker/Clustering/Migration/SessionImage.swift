@@ -75,7 +75,7 @@ enum SessionImage {
         let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
         buffer.writePacketIDs(state.owedReleases.all + carried + carried)
         buffer.writeInteger(state.mergeEpoch)
-        buffer.writeInteger(state.ledger == nil ? 0 : 1 as UInt8)
+        buffer.writeInteger(state.hasLedger ? 1 : 0 as UInt8)
         state.ledger?.encode(into: &buffer)
         buffer.writeInteger(state.provisional == nil ? 0 : 1 as UInt8)
         state.provisional?.encode(into: &buffer)
@@ -212,7 +212,7 @@ enum SessionImage {
         state.mergeEpoch = mergeEpoch
         guard let hasLedger = bytes.readFlag() else { return false }
         if hasLedger { state.ledger = SessionLedger.decode(&bytes) }
-        guard hasLedger == (state.ledger != nil), let isProvisional = bytes.readFlag() else { return false }
+        guard hasLedger == state.hasLedger, let isProvisional = bytes.readFlag() else { return false }
         if isProvisional { state.provisional = ProvisionalSession.decode(&bytes) }
         guard let history = NumberRuns.decode(&bytes) else { return false }
         if !history.isEmpty { state.history = DeliveryHistory(history) }

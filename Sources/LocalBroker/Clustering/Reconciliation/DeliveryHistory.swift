@@ -129,14 +129,16 @@ extension SessionState {
     ///
     /// - Returns: `successor` is the identity under which the client's own node may publish a presumed will again. A
     ///   retained will has no successor, because its second publication must replace the restored retained value.
+    @inline(__always)
     func delivery(of entry: SessionQueue.Entry) -> (id: MessageID, hasIdentity: Bool, successor: MessageID?)? {
         var result: (id: MessageID, hasIdentity: Bool, successor: MessageID?)?
+        let shares: ShareNumbers = self.shares
         self.queue.withBytes(of: entry) { record in
             guard var message: MessageView = MessageRecord.read(record) else { return }
-            result = (MessageID(of: message, entry, shares: self.shares), message.id.isPresent, nil)
+            result = (MessageID(of: message, entry, shares: shares), message.id.isPresent, nil)
             guard message.id.isPresumed, message.stamp == 0 else { return }
             message.id = message.id.renewed
-            result?.successor = MessageID(of: message, entry, shares: self.shares)
+            result?.successor = MessageID(of: message, entry, shares: shares)
         }
         return result
     }
@@ -147,8 +149,8 @@ extension SessionState {
     }
 
     mutating func addToHistory(_ id: MessageID) {
-        if self.history == nil { self.history = DeliveryHistory() }
-        self.history?.insert(id)
+        if !self.hasHistory { self.history = DeliveryHistory() }
+        self.modifyHistory { $0.insert(id) }
     }
 }
 
@@ -171,7 +173,7 @@ extension Session {
     /// message at QoS 0, if the peer collected it for other subscribers before the session came here.
     @inline(never)
     func hasBeenSent(_ id: MessageID) -> Bool {
-        self.state.ledger != nil
+        self.state.hasLedger
             && (self.deliveriesInFlight.contains(id) || self.state.hasDelivered(id, hasIdentity: true))
     }
 }

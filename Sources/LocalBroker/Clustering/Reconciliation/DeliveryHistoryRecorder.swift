@@ -54,7 +54,7 @@ final class DeliveryHistoryRecorder {
             session.deliveriesInFlight = []
             return self.dropHistory(of: session)
         }
-        guard session.state.ledger != nil || session.state.expirySeconds > 0,
+        guard session.state.hasLedger || session.state.expirySeconds > 0,
             let entry = session.state.queue.entryAwaiting(kind, packetID),
             let delivery = session.state.delivery(of: entry)
         else { return }
@@ -74,7 +74,7 @@ final class DeliveryHistoryRecorder {
     /// merge would otherwise bypass No Local and send the message back to the remote.
     @inline(never)
     func exclude(_ id: MessageID, from session: Session) {
-        guard id.isPresent, self.isRecording || session.state.ledger != nil else { return }
+        guard id.isPresent, self.isRecording || session.state.hasLedger else { return }
         self.startLedger(of: session)
         session.state.addToHistory(id)
         self.onChanged(session, stream: id.stream)
@@ -83,7 +83,7 @@ final class DeliveryHistoryRecorder {
     /// Gives the session a ledger unless it has one, and records its recent acknowledgements and its deliveries in
     /// flight.
     func startLedger(of session: Session) {
-        guard session.state.ledger == nil else { return }
+        guard !session.state.hasLedger else { return }
         session.state.ledger = SessionLedger()
         self.collectRecent(of: session)
         guard session.connection != nil else { return }
@@ -108,12 +108,12 @@ final class DeliveryHistoryRecorder {
             self.collectRecent(of: session)
             // The ledger must last until the queued messages are finished, because another node may have them too.
             let hasMessages: Bool = !session.state.queue.isEmpty || session.state.queue.tail.count > 0
-            if hasMessages || session.state.history != nil {
+            if hasMessages || session.state.hasHistory {
                 self.startLedger(of: session)
                 session.state.ledger?.retiresAfter = nil
             }
         }
-        if session.state.history != nil { self.onChanged(session) }
+        if session.state.hasHistory { self.onChanged(session) }
     }
 
     /// Notes that the session has migrated here. A power failure can bring back the source's copy until the source has
@@ -125,7 +125,7 @@ final class DeliveryHistoryRecorder {
     /// Another copy is about to be merged into the session.
     func willMerge(_ other: SessionState, into session: Session) {
         self.collectRecent(of: session)
-        if session.state.history != nil || other.history != nil || other.ledger != nil { self.startLedger(of: session) }
+        if session.state.hasHistory || other.hasHistory || other.hasLedger { self.startLedger(of: session) }
     }
 
     /// The session's state is about to pass to another connection or node.
@@ -149,9 +149,9 @@ final class DeliveryHistoryRecorder {
         // Once the shard's budget is spent, each session gets an equal share of it.
         if self.weight > self.budget { runs = min(runs, self.budget / max(1, self.shard.sessions.count)) }
         let streams: Int = min(Self.streamsMax, max(Self.streamsMin, runs / NumberRuns.streamWeight))
-        let isLimited: Bool = session.state.history?.limit(runs: runs, streams: streams, keeping: stream) ?? false
-        let isTrimmed: Bool = session.state.ledger?.unidentified.trim(toAbout: runs) ?? false
-        if isLimited || isTrimmed {
+        let isLimited = session.state.modifyHistory { $0.limit(runs: runs, streams: streams, keeping: stream) }
+        let isTrimmed = session.state.modifyLedger { $0.unidentified.trim(toAbout: runs) }
+        if isLimited == true || isTrimmed == true {
             self.hasOverflowed = true
             self.shared.overflows.add(1, ordering: .relaxed)
         }
@@ -160,8 +160,8 @@ final class DeliveryHistoryRecorder {
     }
 
     private static func measure(_ session: Session) -> Int {
-        let identified: Int = session.state.history?.all.weight ?? 0
-        let unidentified: Int = session.state.ledger?.unidentified.weight ?? 0
+        let identified: Int = session.state.readHistory { $0.all.weight } ?? 0
+        let unidentified: Int = session.state.readLedger { $0.unidentified.weight } ?? 0
         return identified + unidentified
     }
 
@@ -174,11 +174,11 @@ final class DeliveryHistoryRecorder {
 
     /// In a healthy cluster, histories are not stored, except for the acknowledgements just after a migration.
     private func scheduleStoring(_ session: Session) {
-        if self.isRecording || self.retainsHistory && session.state.ledger != nil { self.markDirty(session) }
+        if self.isRecording || self.retainsHistory && session.state.hasLedger { self.markDirty(session) }
     }
 
     private func markDirty(_ session: Session) {
-        guard !session.isHistoryDirty, session.state.storedNumber != 0, session.state.history?.hasChanges == true
+        guard !session.isHistoryDirty, session.state.storedNumber != 0, session.state.readHistory(\.hasChanges) == true
         else { return }
         session.isHistoryDirty = true
         self.shard.journal.dirtyHistories.append(session)
@@ -223,7 +223,7 @@ final class DeliveryHistoryRecorder {
         for session in self.shard.sessions.values {
             if mayAge, session.phase == .present, session.sink == nil { self.age(session) }
             let isRetained: Bool = session.state.history?.isStored == true && self.retainsHistory
-            let isIdle: Bool = mayExpire && !isRetained && session.phase == .present && session.state.ledger == nil
+            let isIdle: Bool = mayExpire && !isRetained && session.phase == .present && !session.state.hasLedger
             if isIdle, session.state.history?.wasIdle == true { self.dropHistory(of: session) }
             session.state.history?.wasIdle = isIdle
             self.scheduleStoring(session)
@@ -239,7 +239,7 @@ final class DeliveryHistoryRecorder {
     }
 
     private func age(_ session: Session) {
-        guard session.state.ledger != nil, let history = session.state.history else { return }
+        guard session.state.hasLedger, let history = session.state.history else { return }
         let hasMessages: Bool = !session.state.queue.isEmpty || session.state.queue.tail.count > 0
         guard let expired = self.aging.takeExpired(of: session.clientID, history: history.all, hasMessages: hasMessages)
         else { return }

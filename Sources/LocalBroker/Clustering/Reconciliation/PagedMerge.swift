@@ -48,7 +48,7 @@ final class PagedMerge {
         // Merged messages get new packet identifiers, so a merged message without an identity could be mistaken for a
         // message in a later page.
         let comparable: UInt64 = other.provisional == nil ? 0 : session.state.queue.lastMessage
-        let isScanned: Bool = session.state.ledger != nil && session.state.storedNumber != 0
+        let isScanned: Bool = session.state.hasLedger && session.state.storedNumber != 0
         self.scan = isScanned ? TailScan(session, shard: shard, unidentifiedThrough: comparable) : nil
         session.state.addHeldIdentifiers(of: other)
         // A restored copy of a bridge's session does not know which of its messages are in flight.
@@ -115,7 +115,7 @@ final class PagedMerge {
     }
 
     private func addHistory() {
-        guard self.session.state.ledger != nil else { return }
+        guard self.session.state.hasLedger else { return }
         self.merge.addHistory(to: &self.session.state)
         if self.session.state.storedNumber != 0 { self.shard.reconciler.histories.update(self.session) }
     }

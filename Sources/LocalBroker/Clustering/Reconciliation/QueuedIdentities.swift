@@ -23,7 +23,7 @@ struct QueuedIdentities {
     mutating func sweep(_ sessions: some Sequence<Session>) {
         self.weight = 0
         for session in sessions {
-            if session.state.ledger == nil { session.queuedIDs = NumberRuns() }
+            if !session.state.hasLedger { session.queuedIDs = NumberRuns() }
             self.weight += session.queuedIDs.weight
         }
     }

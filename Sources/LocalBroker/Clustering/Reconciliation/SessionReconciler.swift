@@ -46,12 +46,12 @@ final class SessionReconciler {
         let last = IdentifierRange(containing: session.state.queue.lastPacketID)
         let needsRange: Bool = identifiers != nil || !session.isBridge && session.state.subscribesExactlyOnce
         session.state.queue.staysInRange = needsRange
-        guard session.state.ledger != nil else {
+        guard session.state.hasLedger else {
             if isEmpty, let identifiers { session.state.queue.lastPacketID = identifiers.range.base }
             return
         }
         // Bridges and sessions from release 0.3.0 use all packet identifiers, not just one range.
-        if session.isBridge ? session.state.history != nil : needsRange && identifiers == nil && turn != nil {
+        if session.isBridge ? session.state.hasHistory : needsRange && identifiers == nil && turn != nil {
             session.state.ledger?.releasesFirst = true
         }
         self.histories.update(session)
@@ -125,7 +125,7 @@ final class SessionReconciler {
     /// Drops the ledgers that are no longer needed. A ledger is dropped after at least two consecutive sweeps in a
     /// healthy cluster, once every message that was queued at the first sweep is finished.
     func sweep(isHealthy: Bool) {
-        for session in self.shard.sessions.values where session.state.ledger != nil {
+        for session in self.shard.sessions.values where session.state.hasLedger {
             if !isHealthy || session.phase != .present || session.sink != nil {
                 session.state.ledger?.retiresAfter = nil
             } else if let last = session.state.ledger?.retiresAfter {

@@ -17,8 +17,8 @@ extension SessionState {
         for (_, filter) in other.shares.all where self.subscriptions[FilterKey(filter)] != nil {
             _ = self.shares.assign(filter)
         }
-        let hasHistory: Bool = self.history != nil || other.history != nil
-        guard hasHistory || self.ledger != nil || other.ledger != nil else { return messages }
+        let hasHistory: Bool = self.hasHistory || other.hasHistory
+        guard hasHistory || self.hasLedger || other.hasLedger else { return messages }
         self.updateLedger { $0.merge(other.ledger ?? SessionLedger()) }
         merge.addHistory(to: &self)
         return messages

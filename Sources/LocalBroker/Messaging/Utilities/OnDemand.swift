@@ -63,5 +63,24 @@ struct OnDemand<Value: MostlyIdle> {
     }
 }
 
+/// `wrappedValue` copies or moves the whole value. Code that runs for every message uses these methods instead.
+extension OnDemand {
+    /// - Returns: nil if there is no value.
+    @inline(__always)
+    func read<Wrapped, Result>(_ body: (Wrapped) -> Result) -> Result? where Value == Wrapped? {
+        guard let storage = self.storage else { return nil }
+        // Storage exists only while there is a value.
+        return body(storage.value!)
+    }
+
+    /// - Returns: nil if there is no value.
+    @inline(__always)
+    mutating func modify<Wrapped, Result>(_ body: (inout Wrapped) -> Result) -> Result? where Value == Wrapped? {
+        guard self.storage != nil else { return nil }
+        if !isKnownUniquelyReferenced(&self.storage) { self.storage = Storage(self.wrappedValue) }
+        return body(&self.storage!.value!)
+    }
+}
+
 /// Shared storage is never changed.
 extension OnDemand: @unchecked Sendable where Value: Sendable {}

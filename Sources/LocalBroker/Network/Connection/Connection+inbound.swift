@@ -353,7 +353,7 @@ extension Connection {
     func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
-        if session.state.ledger != nil || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
+        if session.state.hasLedger || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             self.shard.reconciler.histories.onAcknowledgement(ack.kind, ack.packetID, of: session)
         } else if session.state.expirySeconds > 0, self.shard.shared.reconciliation.isEnabled.load(ordering: .relaxed) {
             self.shard.rememberAcknowledgement(ack.kind, ack.packetID, of: session)
@@ -386,9 +386,7 @@ extension Connection {
         case .pubComp:
             // The ledger omits a bridge's packet identifiers, because the copies of its session on other nodes use the
             // same ones.
-            if session.state.ledger != nil, !session.isBridge {
-                _ = session.state.ledger?.completed.insert(ack.packetID)
-            }
+            if !session.isBridge { _ = session.state.modifyLedger { $0.completed.insert(ack.packetID) } }
             if session.state.queue.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)
             } else if self.releasedUnknown.remove(ack.packetID) {

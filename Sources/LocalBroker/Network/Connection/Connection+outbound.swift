@@ -120,7 +120,7 @@ extension Connection {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
             && message.expiry == 0 && !self.topics.changesOutgoing && self.acceptsMessages
             && self.authorization.queueFilter == nil && self.linkGate == nil
-            && session.state.ledger == nil && session.state.queue.canSendAtOnce(window: session.window)
+            && !session.state.hasLedger && session.state.queue.canSendAtOnce(window: session.window)
             && header.encodedLength(of: message) <= self.maximumPacketSize && self.linkHasRoom(for: session)
     }
 
@@ -219,7 +219,7 @@ extension Connection {
     ///
     /// - Returns: false if the client has this message already, or another entry is delivering it.
     private func passesLedger(_ message: MessageView, _ entry: SessionQueue.Entry, isDuplicate: Bool) -> Bool {
-        guard let session = self.session, let releasesFirst = session.state.ledger?.releasesFirst,
+        guard let session = self.session, let releasesFirst = session.state.readLedger({ $0.releasesFirst }),
             entry.qos != .atMostOnce
         else { return true }
         var isNew: Bool = true
@@ -227,7 +227,7 @@ extension Connection {
             let id: MessageID = MessageID(of: message, entry, shares: session.state.shares)
             let wasRestated: Bool = entry.share == 0 && !isDuplicate && session.state.hasRestated(message)
             isNew =
-                !wasRestated && session.state.history?.all.contains(id) != true
+                !wasRestated && session.state.readHistory { $0.all.contains(id) } != true
                 && session.deliveriesInFlight.insert(id).inserted
         }
         guard entry.qos == .exactlyOnce else { return isNew }
@@ -321,7 +321,7 @@ extension Connection {
         if let job, entry.qos == .exactlyOnce { self.shard.shared.completedJobs.onSent(job, by: self) }
         if isCarried { _ = self.session?.state.carriedIdentifiers.remove(entry.packetID) }
         if message.stamp != 0, entry.share == 0, let session {
-            self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.ledger != nil)
+            self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.hasLedger)
         }
         self.progress.onMessageSent()
         return true

@@ -208,7 +208,7 @@ extension Delivery {
         if message.stamp != 0, share == 0, qos != .atMostOnce {
             self.shard.retainedCatchUp.onDelivery(message, to: session, qos: qos)
         }
-        if session.state.ledger != nil, message.id.isPresent, share == 0, qos != .atMostOnce {
+        if session.state.hasLedger, message.id.isPresent, share == 0, qos != .atMostOnce {
             self.shard.reconciler.queued.insert(message.id, in: session)
         }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {

@@ -150,7 +150,7 @@ final class RetainedCatchUp {
         }
         // A ledger may still remove the message as a duplicate. An arriving session gets its ledger later.
         let awaitsLedger: Bool = session.phase == .arriving && self.shard.reconciler.isEnabled
-        let isCertain: Bool = !awaitsLedger && (session.state.ledger == nil || qos == .atMostOnce)
+        let isCertain: Bool = !awaitsLedger && (!session.state.hasLedger || qos == .atMostOnce)
         self.record(message, for: session.clientID, isCertain: isCertain)
     }
 
@@ -173,7 +173,7 @@ final class RetainedCatchUp {
             guard entry.share == 0, let message: MessageView = MessageRecord.read(record), message.stamp != 0 else {
                 return
             }
-            self.record(message, for: session.clientID, isCertain: session.state.ledger == nil)
+            self.record(message, for: session.clientID, isCertain: !session.state.hasLedger)
         }
     }
 
@@ -375,7 +375,7 @@ final class RetainedCatchUp {
             guard progress == .olderValue || Self.isConnected(session) else { continue }
             let hasOutlasted: Bool = session.connection != nil && topic.due + Self.queueTimeMax <= self.shard.now
             // Without a ledger, messages are recorded when they are queued, so the queue cannot change the outcome.
-            if session.state.ledger == nil || !session.state.queue.hasUnsent || hasOutlasted { owed.insert(client) }
+            if !session.state.hasLedger || !session.state.queue.hasUnsent || hasOutlasted { owed.insert(client) }
         }
         return owed
     }

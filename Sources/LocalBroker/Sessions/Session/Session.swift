@@ -58,6 +58,25 @@ struct SessionState: Sendable {
     /// Identifies the messages of `received`. Nil until the client publishes at QoS 2.
     var fingerprints: ReceiptFingerprints?
     @OnDemand var occasional: Occasional
+
+    // MARK: Access without copies
+
+    var hasLedger: Bool { self._ledger.isAllocated }
+    var hasHistory: Bool { self._history.isAllocated }
+
+    @inline(__always)
+    func readLedger<Result>(_ body: (SessionLedger) -> Result) -> Result? { self._ledger.read(body) }
+
+    @inline(__always)
+    func readHistory<Result>(_ body: (DeliveryHistory) -> Result) -> Result? { self._history.read(body) }
+
+    @inline(__always)
+    mutating func modifyLedger<Result>(_ body: (inout SessionLedger) -> Result) -> Result? { self._ledger.modify(body) }
+
+    @inline(__always)
+    mutating func modifyHistory<Result>(_ body: (inout DeliveryHistory) -> Result) -> Result? {
+        self._history.modify(body)
+    }
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.

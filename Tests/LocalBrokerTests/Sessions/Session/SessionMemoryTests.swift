@@ -122,6 +122,21 @@ struct SessionMemoryTests {
         #expect(field.wrappedValue == [1, 0])
     }
 
+    @Test("modifying an optional field changes it in place, leaves its copies unchanged, and skips a missing value")
+    func modifies() {
+        var field = OnDemand<[Int]?>()
+        #expect(field.modify { $0.count } == nil && field.read { $0.count } == nil && !field.isAllocated)
+        field.wrappedValue = [0, 0]
+        // The address is only compared, never read.
+        let address = { (values: [Int]) in values.withUnsafeBytes { Int(bitPattern: $0.baseAddress) } }
+        let before = field.read(address)
+        field.modify { $0[0] = 1 }
+        #expect(field.read(address) == before)
+        let copy = field
+        field.modify { $0[1] = 2 }
+        #expect(field.wrappedValue == [1, 2] && copy.wrappedValue == [1, 0])
+    }
+
     @Test("an offline session frees its queue's buffers only if they are empty, and continues its packet identifiers")
     func emptyBuffers() {
         var state = SessionState()
