@@ -3,9 +3,13 @@
 import contextlib
 import resource
 import signal
+import socket
+import struct
+from pathlib import Path
 
 import pytest
 
+from support.dunlin import until
 from support.wire import PUBLISH, SUBACK, Raw, connect, properties, publish, subscribe, text
 
 # An event loop doubles the number of sockets in a pass whenever the pass is full, starting with 64. This many are
@@ -24,10 +28,18 @@ def many_descriptors():
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
+def open_sockets(node):
+    return sum(descriptor.is_socket() for descriptor in Path(f"/proc/{node.process.pid}/fd").iterdir())
+
+
 @pytest.mark.usefixtures("many_descriptors")
-@pytest.mark.parametrize(("retain", "suffix"), [(0, ""), (RETAINED_WILL, "-new")], ids=["same ID", "retained, new ID"])
+@pytest.mark.parametrize(
+    ("retain", "suffix", "is_reset"),
+    [(0, "", False), (0, "", True), (RETAINED_WILL, "-new", False)],
+    ids=["same ID", "same ID, reset", "retained, new ID"],
+)
 def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_precedes_the_next_connection(
-    cluster, retain, suffix
+    cluster, retain, suffix, is_reset
 ):
     node = cluster.node(flags=["--shards", "1"])
     with contextlib.ExitStack() as stack:
@@ -45,6 +57,7 @@ def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_
         try:
             for topic, client in clients.items():
                 client.send(publish(topic, b"last"))
+                client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
                 client.socket.close()
             for topic, client in returning.items():
                 client.send(connect(topic + suffix) + publish(topic, b"back"))
@@ -58,3 +71,4 @@ def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_
             received[body[2 : 2 + body[1]].decode()].append(body[-4:])
         assert received == {topic: [b"last", b"will"] + [b"back"] * (topic in returning) for topic in clients}
         monitor.expect_ping()
+        until(lambda: open_sockets(node) < 2 * len(returning), "the node has closed the sockets")

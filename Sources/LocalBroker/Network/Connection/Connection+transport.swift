@@ -9,6 +9,7 @@ import Support
 extension Connection {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case TLSUserEvent.handshakeCompleted? = event as? TLSUserEvent { self.onHandshake() }
+        if case ChannelEvent.inputClosed? = event as? ChannelEvent { self.shard.lostConnections.onEndOfInput(self) }
     }
 
     /// Takes the client's name from its verified certificate, once TLS is established.

@@ -126,6 +126,7 @@ final class Connection: ChannelInboundHandler {
         self.remote = RemoteEndpoint(context.channel.remoteAddress)
         self.descriptor = self.socket(context)
         self.id = self.shard.add(self)
+        self.shard.lostConnections.onOpened(self)
         self.announceIfAtVirtualAddress()
         self.enter()
         self.check(at: self.shard.due(afterSeconds: self.shard.configuration.connectTimeoutSeconds))

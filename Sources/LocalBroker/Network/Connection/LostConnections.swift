@@ -1,12 +1,13 @@
 import NIOCore
 
-/// Ends connections in turns when thousands of sockets close at once, for example because a proxy has restarted.
+/// Ends connections in turns when thousands of clients close them at once, for example because a proxy has restarted.
 ///
-/// An event loop handles all ready sockets in one pass. Each socket is closed during that pass, but beyond the first
-/// batch, the will and the session wait for a later turn. To other clients and nodes, the connection appears to be lost
-/// slightly later. Its client's next connection still follows the will, because a takeover on this node waits for a
-/// connection that `isEnding`, and a peer's claim publishes the will itself. A retained will never waits, because
-/// its device may return with a new client ID, and the will would then replace the device's newer value.
+/// An event loop handles all ready sockets in one pass. Beyond the first batch, the will and the session wait for a
+/// later turn. So does closing the socket, which is half of the cost, unless the connection was reset or uses TLS or
+/// WebSocket. To other clients and nodes, the connection appears to be lost slightly later. Its client's next
+/// connection still follows the will, because a takeover on this node waits for a connection that `isEnding`, and a
+/// peer's claim publishes the will itself. A retained will never waits, because its device may return with a new
+/// client ID, and the will would then replace the device's newer value.
 ///
 /// Owned by the shard's event loop.
 final class LostConnections {
@@ -14,8 +15,8 @@ final class LostConnections {
     private static let batchSize: Int = 500
 
     private unowned let shard: Shard
-    /// The IDs of the connections that wait for a turn. Some may have ended in another way since.
-    private var waiting: ArraySlice<UInt64> = []
+    /// The connections that wait for a turn. Some may have ended in another way since, with the socket still open.
+    private var waiting: CircularBuffer<Connection> = []
     private var tickTime: NIODeadline = .distantPast
     private var countInTick: Int = 0
 
@@ -23,16 +24,35 @@ final class LostConnections {
         self.shard = shard
     }
 
+    /// Keeps a new connection's socket open at the end of its input, if the shard has more than a batch of connections.
+    func onOpened(_ connection: Connection) {
+        guard self.shard.connections.count > Self.batchSize, connection.descriptor >= 0 else { return }
+        // This fails only if the channel is closed already.
+        try? connection.context?.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
+    }
+
+    /// Closes the socket, which leads to `end`. Unhandled input may include DISCONNECT, so it does not wait.
+    func onEndOfInput(_ connection: Connection) {
+        self.shard.beginTick()
+        connection.core.onEndOfInput()
+        if connection.isStalled || !self.postpone(connection) { connection.context?.close(promise: nil) }
+    }
+
     /// Ends a connection whose socket has closed and whose packets have all been handled. Call it during a tick.
     func end(_ connection: Connection) {
-        if exchange(&self.tickTime, with: self.shard.now) != self.shard.now { self.countInTick = 0 }
+        guard !self.postpone(connection) else { return }
         self.countInTick += 1
-        guard self.countInTick > Self.batchSize, connection.core.phase == .connected, connection.will?.retain != true
-        else {
-            return connection.onClosed()
-        }
+        connection.onClosed()
+    }
+
+    /// - Returns: whether the connection waits for a turn.
+    private func postpone(_ connection: Connection) -> Bool {
+        if exchange(&self.tickTime, with: self.shard.now) != self.shard.now { self.countInTick = 0 }
+        guard self.countInTick >= Self.batchSize, connection.core.phase == .connected, connection.will?.retain != true
+        else { return false }
         if self.waiting.isEmpty { self.scheduleTurn() }
-        self.waiting.append(connection.id)
+        self.waiting.append(connection)
+        return true
     }
 
     private func scheduleTurn() {
@@ -42,11 +62,13 @@ final class LostConnections {
 
     private func runTurn() {
         self.shard.beginTick()
-        let batch = self.waiting.prefix(Self.batchSize)
-        // An emptied slice would keep its array.
-        self.waiting = self.waiting.count > batch.count ? self.waiting.dropFirst(batch.count) : []
+        (self.tickTime, self.countInTick) = (self.shard.now, 0)
+        let batch = Array(self.waiting.prefix(Self.batchSize))
+        self.waiting.removeFirst(batch.count)
         if !self.waiting.isEmpty { self.scheduleTurn() }
-        for id in batch { self.shard.connections[id]?.onClosed() }
+        for connection in batch {
+            if connection.descriptor >= 0 { connection.context?.close(promise: nil) } else { connection.onClosed() }
+        }
     }
 }
 
