@@ -7,6 +7,8 @@ import Synchronization
 /// another's step, and clients would wait until all jobs but one had finished. The jobs therefore share one pause.
 package final class LoopJobScheduler: Sendable {
     static let pause = TimeAmount.microseconds(50)
+    /// Bounds the wait for an idle loop, so that jobs also advance on a loop that always has tasks.
+    private static let idleAttempts: Int = 16
 
     private struct State {
         var waiting: [(job: ObjectIdentifier, step: @Sendable () -> Void)] = []
@@ -45,7 +47,16 @@ package final class LoopJobScheduler: Sendable {
             state.isArmed = !state.waiting.isEmpty
             return state.isArmed
         }
-        // The pause starts after the tasks that arrived during the turn, which could otherwise consume all of it.
-        if hasMore { self.loop.execute { self.arm() } }
+        if hasMore { self.armWhenIdle(attempts: Self.idleAttempts) }
+    }
+
+    /// Starts the pause after the tasks that follow from a turn, which would otherwise consume all of it. These tasks
+    /// can add further ones, so this waits until a task of its own runs without delay.
+    private func armWhenIdle(attempts: Int) {
+        let queuedAt = self.loop.now
+        self.loop.execute {
+            let isIdle = self.loop.now - queuedAt < Self.pause
+            if isIdle || attempts == 1 { self.arm() } else { self.armWhenIdle(attempts: attempts - 1) }
+        }
     }
 }

@@ -35,19 +35,27 @@ struct LoopJobSchedulerTests {
         #expect(second.steps == [50, 100])
     }
 
-    @Test("the pause between background job steps starts only after the event loop's other tasks have run")
-    func pauseAfterOtherTasks() async throws {
+    /// Runs a chain of tasks, each of which takes longer than a pause and then adds the next.
+    private static func work(tasks: Int, on loop: any EventLoop, end: EventLoopPromise<NIODeadline>) {
+        loop.execute {
+            let deadline = loop.now + LoopJobScheduler.pause * 4
+            while loop.now < deadline {}
+            if tasks > 1 { Self.work(tasks: tasks - 1, on: loop, end: end) } else { end.succeed(deadline) }
+        }
+    }
+
+    @Test(
+        "the pause between background job steps starts only after the tasks that follow from a step have run",
+        arguments: [1, 5]
+    )
+    func pauseAfterOtherTasks(tasks: Int) async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let scheduler = LoopJobScheduler(loop: loop)
         let job = Job()
         let taskEnd = loop.makePromise(of: NIODeadline.self)
         let nextTurn = loop.makePromise(of: NIODeadline.self)
         scheduler.schedule(for: job) {
-            loop.execute {
-                let end = loop.now + LoopJobScheduler.pause * 4
-                while loop.now < end {}
-                taskEnd.succeed(end)
-            }
+            Self.work(tasks: tasks, on: loop, end: taskEnd)
             scheduler.schedule(for: job) { nextTurn.succeed(loop.now) }
         }
         let end = try await taskEnd.futureResult.get()
