@@ -51,6 +51,15 @@ struct PendingChanges: Sendable {
         for session in orphans { self.tails[session] = 0 }
     }
 
+    mutating func add(_ entries: [JournalEntry]) {
+        // Growing the dictionary step by step would hash its keys several times. Most new deliveries bypass it.
+        if entries.count > WriteDelay.countMax {
+            let count = entries.count { if case .enqueue = $0 { false } else { true } }
+            self.changes.reserveCapacity(self.changes.count + count)
+        }
+        for entry in entries { self.add(entry) }
+    }
+
     mutating func add(_ entry: JournalEntry) {
         switch entry {
         case .put(.retained(let value)): self.putRetained(value)

@@ -329,9 +329,7 @@ final class StorageWriter: Sendable {
         }
         let arrived: [StorageSubmission] = self.space?.admit(submitted) ?? submitted
         return self.pending.withLock { pending in
-            for submission in arrived {
-                for entry in submission.entries { pending.add(entry) }
-            }
+            for submission in arrived { pending.add(submission.entries) }
             let reads = arrived.flatMap(\.reads)
             // If all changes have been undone, there is nothing to wait for.
             let mayWait =
