@@ -1,6 +1,7 @@
 """Messages for the persistent sessions of absent nodes are stored before they are acknowledged."""
 
 import os
+import shutil
 
 import pytest
 
@@ -12,7 +13,7 @@ from support.node_status import status
 from support.outage import Consumer, Hosts, create_sessions, expect_queued, send
 from support.outbox import outbox, start, survivor_without_replica
 from support.tiers import full_only
-from support.wire import PUBACK, Raw, publish
+from support.wire import PUBACK, SUBACK, Raw, publish, subscribe
 
 QUOTA_EXCEEDED = 0x97
 
@@ -55,6 +56,24 @@ def test_messages_that_an_isolated_node_acknowledged_survive_its_restart(cluster
         send(edge, "parts", range(30, 60))
         hosts.heal()
         consumer.expect(nodes, parts=range(60))
+
+
+def test_a_subscription_to_thousands_of_filters_is_acknowledged_only_when_the_peer_has_stored_all(cluster, tmp_path):
+    # The nodes handle this many filters in several turns.
+    filters = [f"tag/{number}" for number in range(12_000)]
+    holder, owner = start(cluster, [tmp_path / "holder", tmp_path / "owner"])
+    with Raw(owner.mqtt) as client:
+        client.connect("historian", version=4, flags=0)
+        client.send(subscribe(*filters, options=1, version=4))
+        assert client.packet()[0] == SUBACK
+        owner.pause()
+        holder.kill()
+        owner.kill()
+    shutil.rmtree(tmp_path / "holder/copies")
+    topics = filters[::-500]
+    holder.start()
+    assert [reason_code(holder, topic) for topic in topics] == [0] * len(topics)
+    assert outbox(holder) == {owner.name: len(topics)}
 
 
 def test_the_without_replica_reject_policy_also_refuses_messages_for_the_outbox(cluster, tmp_path):

@@ -74,7 +74,7 @@ final class OutboxCoordinator {
         self.queue = OutboxQueue(storage)
         self.members = RosterKeeper(failover, storage: storage)
         self.sender = OutboxSender(hub: failover.hub, queue: self.queue, router: router)
-        self.routes = StoredRoutes(storage)
+        self.routes = StoredRoutes(storage, hub: failover.hub)
         self.queue.onChange = { [weak self] in self?.scheduleReview(in: .zero) }
         self.queue.onMissing = { [weak self] in self?.count(lost: $0, for: $1, "they are missing from storage") }
         router.onUnassigned { [weak self] in self?.keep(unassigned: $0) ?? false }
@@ -91,7 +91,7 @@ final class OutboxCoordinator {
         guard let stored: StoredOutbox = self.queue.storage.takeLoaded() else { return }
         self.queue.restore(stored.segments)
         self.members.restore(stored.settings)
-        self.routes = StoredRoutes(self.queue.storage, settings: stored.settings)
+        self.routes = StoredRoutes(self.queue.storage, hub: self.hub, settings: stored.settings)
         // The node that has adopted these sessions may fail before its subscription table arrives.
         self.onRoutes(
             stored.adoptedFilters.map { TableChange(filter: $0, interest: TableChange.persistentBit | $1) },

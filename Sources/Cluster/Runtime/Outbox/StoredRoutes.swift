@@ -1,5 +1,6 @@
 import DunlinClusterCore
 import LocalBroker
+import NIOCore
 
 /// The filters of persistent sessions on other nodes, which select the messages for members that are absent.
 ///
@@ -8,18 +9,27 @@ import LocalBroker
 /// Owned by the link loop.
 final class StoredRoutes {
     private static let prefix: String = "route/"
-    /// How many filters one sweep checks, so that it does not stall the loop. An obsolete filter loses no message.
-    private static let sweptMax: Int = 10_000
+    /// How many filters one turn notes or one sweep checks, so that it does not stall the loop. An obsolete filter loses
+    /// no message.
+    private static let filtersPerTurn: Int = 5_000
 
     private let storage: OutboxStorage
+    private let loop: any EventLoop
+    private let scheduler: LoopJobScheduler
+    /// The changes that wait for a turn.
+    private var backlog: ArraySlice<TableChange> = []
+    /// The `whenWritten` calls that wait for the backlog.
+    private var waiting: [() -> Void] = []
     private var interests: [[UInt8]: UInt8] = [:]
     /// The filters that may be obsolete; nil if all of them may be.
     private var doubtful: Set<[UInt8]>?
     private var added: UInt64 = 0
     private var written: UInt64 = 0
 
-    init(_ storage: OutboxStorage, settings: [String: String] = [:]) {
+    init(_ storage: OutboxStorage, hub: LinkHub, settings: [String: String] = [:]) {
         self.storage = storage
+        self.loop = hub.loop
+        self.scheduler = hub.scheduler
         for (name, value) in settings where name.hasPrefix(Self.prefix) {
             let change = TableChange(filter: Array(value.utf8.dropFirst()), interest: value.utf8.first.map { $0 & 7 })
             if change.isPersistent, Self.name(of: change.filter) == name {
@@ -31,7 +41,8 @@ final class StoredRoutes {
     }
 
     var all: [TableChange] {
-        self.interests.map { (filter: [UInt8], interest: UInt8) -> TableChange in
+        self.apply(exchange(&self.backlog, with: []))
+        return self.interests.map { (filter: [UInt8], interest: UInt8) -> TableChange in
             var route = TableChange(filter: filter, interest: interest)
             if route.isShared { route.members = 1 }
             return route
@@ -41,6 +52,26 @@ final class StoredRoutes {
     /// Notes changes to the routes of a peer.
     func note(_ changes: [TableChange]) {
         if self.interests.isEmpty { self.interests.reserveCapacity(changes.count(where: \.isPersistent)) }
+        if self.backlog.isEmpty, changes.count <= Self.filtersPerTurn { return self.apply(changes[...]) }
+        self.backlog += changes
+        self.scheduleTurn()
+    }
+
+    private func scheduleTurn() {
+        let bound = NIOLoopBound(self, eventLoop: self.loop)
+        self.scheduler.schedule(for: self) { bound.value.runTurn() }
+    }
+
+    private func runTurn() {
+        let changes = self.backlog.prefix(Self.filtersPerTurn)
+        // An emptied slice would keep its array.
+        self.backlog = self.backlog.count > changes.count ? self.backlog.dropFirst(changes.count) : []
+        self.apply(changes)
+        guard self.backlog.isEmpty else { return self.scheduleTurn() }
+        for body in exchange(&self.waiting, with: []) { self.whenWritten(body) }
+    }
+
+    private func apply(_ changes: ArraySlice<TableChange>) {
         for change in changes {
             let stored: UInt8? = self.interests[change.filter]
             if !change.isPersistent {
@@ -56,6 +87,7 @@ final class StoredRoutes {
 
     /// Calls `body` once the filters noted so far have been written, or the write has failed.
     func whenWritten(_ body: @escaping () -> Void) {
+        guard self.backlog.isEmpty, self.waiting.isEmpty else { return self.waiting.append(body) }
         guard self.written < self.added else { return body() }
         self.storage.afterWrite { [added] in
             self.written = max(self.written, added)
@@ -71,8 +103,9 @@ final class StoredRoutes {
     /// Deletes filters that no peer has; a long list takes several calls. Call it only when all sessions are accounted
     /// for.
     func sweep(_ peers: some Collection<LinkPeer>) {
+        guard self.backlog.isEmpty else { return }
         var doubtful = self.doubtful.take() ?? Set(self.interests.keys)
-        for filter in Array(doubtful.prefix(Self.sweptMax)) {
+        for filter in Array(doubtful.prefix(Self.filtersPerTurn)) {
             doubtful.remove(filter)
             let isUsed: Bool = peers.contains { TableChange(filter: filter, interest: $0.table[filter]).isPersistent }
             guard !isUsed else { continue }
