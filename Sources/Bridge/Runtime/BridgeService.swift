@@ -339,9 +339,9 @@ package actor BridgeService {
     private func beginStopping(_ bridge: ManagedBridge) {
         guard let runner: BridgeRunner = bridge.runner, bridge.stopping == nil else { return }
         bridge.hasStarted = false
-        let hasSuccessor: Bool =
-            self.phase == .released
-            && self.peers.peers(of: bridge.name).contains { $0.currentReport?.isEligible == true }
+        // Swift 6.2 reports a data race if an operand of `&&` captures `bridge`.
+        let hasEligiblePeer = self.peers.peers(of: bridge.name).contains { $0.currentReport?.isEligible == true }
+        let hasSuccessor = self.phase == .released && hasEligiblePeer
         bridge.stopping = Task {
             await runner.stop(hasSuccessor: hasSuccessor)
             bridge.runner = nil
