@@ -40,6 +40,7 @@ final class StoredRoutes {
         }
     }
 
+    /// Applies the whole backlog first, because a missing filter would lose messages.
     var all: [TableChange] {
         self.apply(exchange(&self.backlog, with: []))
         return self.interests.map { (filter: [UInt8], interest: UInt8) -> TableChange in

@@ -132,6 +132,7 @@ extension SessionState {
     @inline(__always)
     func delivery(of entry: SessionQueue.Entry) -> (id: MessageID, hasIdentity: Bool, successor: MessageID?)? {
         var result: (id: MessageID, hasIdentity: Bool, successor: MessageID?)?
+        // A closure that captured `self` would copy the whole state.
         let shares: ShareNumbers = self.shares
         self.queue.withBytes(of: entry) { record in
             guard var message: MessageView = MessageRecord.read(record) else { return }

@@ -82,5 +82,5 @@ extension OnDemand {
     }
 }
 
-/// Shared storage is never changed.
+/// Shared storage is never changed: `take` and `modify` write to it only if they have the only reference.
 extension OnDemand: @unchecked Sendable where Value: Sendable {}

@@ -3,8 +3,9 @@ import NIOCore
 /// Ends connections in turns when thousands of clients close them at once, for example because a proxy has restarted.
 ///
 /// An event loop handles all ready sockets in one pass. Beyond the first batch, the will and the session wait for a
-/// later turn. So does closing the socket, which is half of the cost, unless the connection was reset or uses TLS or
-/// WebSocket. To other clients and nodes, the connection appears to be lost slightly later. Its client's next
+/// later turn. So does closing a plain TCP socket that `onOpened` has prepared, unless its client has reset it.
+///
+/// To other clients and nodes, the connection appears to be lost slightly later. Its client's next
 /// connection still follows the will, because a takeover on this node waits for a connection that `isEnding`, and a
 /// peer's claim publishes the will itself. A retained will never waits, because its device may return with a new
 /// client ID, and the will would then replace the device's newer value.
