@@ -12,14 +12,18 @@ import NIOCore
 ///
 /// Owned by the shard's event loop.
 final class LostConnections {
-    /// How many connections end in one tick or turn.
+    /// How many connections end in one tick before further ones wait.
     private static let batchSize: Int = 500
+    /// Smaller than a batch, because the loop needs several passes for thousands of ready sockets, and runs a turn
+    /// after each pass.
+    private static let turnSizeMin: Int = 100
 
     private unowned let shard: Shard
     /// The connections that wait for a turn. Some may have ended in another way since, with the socket still open.
     private var waiting: CircularBuffer<Connection> = []
     private var tickTime: NIODeadline = .distantPast
     private var countInTick: Int = 0
+    private var isInTurn: Bool = false
 
     init(_ shard: Shard) {
         self.shard = shard
@@ -49,8 +53,10 @@ final class LostConnections {
     /// - Returns: whether the connection waits for a turn.
     private func postpone(_ connection: Connection) -> Bool {
         if exchange(&self.tickTime, with: self.shard.now) != self.shard.now { self.countInTick = 0 }
-        guard self.countInTick >= Self.batchSize, connection.core.phase == .connected, connection.will?.retain != true
-        else { return false }
+        let isBusy = self.countInTick >= Self.batchSize || !self.waiting.isEmpty
+        guard isBusy, !self.isInTurn, connection.core.phase == .connected, connection.will?.retain != true else {
+            return false
+        }
         if self.waiting.isEmpty { self.scheduleTurn() }
         self.waiting.append(connection)
         return true
@@ -63,8 +69,11 @@ final class LostConnections {
 
     private func runTurn() {
         self.shard.beginTick()
-        (self.tickTime, self.countInTick) = (self.shard.now, 0)
-        let batch = Array(self.waiting.prefix(Self.batchSize))
+        self.isInTurn = true
+        defer { self.isInTurn = false }
+        // Turns grow with the queue, so that they keep up if connections go on ending at a high rate.
+        let size = min(max(self.waiting.count / 32, Self.turnSizeMin), Self.batchSize)
+        let batch = Array(self.waiting.prefix(size))
         self.waiting.removeFirst(batch.count)
         if !self.waiting.isEmpty { self.scheduleTurn() }
         for connection in batch {
