@@ -15,6 +15,7 @@ extension Broker {
         self.shared.disallowedTopics.isStrict.store(new.hasStrictTopics, ordering: .relaxed)
         self.shared.retained.setLimits(new.retainedLimits)
         self.shared.applyMemoryMark(new.memoryMark)
+        self.shared.updateRetainedLoan()
         if new.flapLimit != old.flapLimit {
             self.shared.flapping.withLock { $0 = new.flapLimit.map { FlapDetector($0) } }
         }

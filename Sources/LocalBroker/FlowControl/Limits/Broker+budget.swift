@@ -22,11 +22,17 @@ extension BrokerShared {
 
     /// The sessions and their limit: the memory budget if that is lower than a default setting, or else the setting.
     func sessionUsage(configuredLimit: Int) -> LimitUsage {
-        let fitting: Int = self.memoryBudget.sessionCount
+        let (count, bytes) = self.retained.withState { ($0.count, $0.budgetedBytes) }
+        let fitting = self.memoryBudget.sessionCount(retainedCount: count, retainedBytes: bytes)
         guard configuredLimit == MemoryBudget.sessionCountMax, fitting < configuredLimit else {
             return LimitUsage(used: self.directory.count, limit: configuredLimit)
         }
         return LimitUsage(used: self.sessionsAfterFailover, limit: fitting)
+    }
+
+    /// Tells the retained store how much of its memory the sessions have borrowed.
+    func updateRetainedLoan() {
+        self.retained.setLoan(self.memoryBudget.loan(toSessions: self.sessionsAfterFailover))
     }
 
     /// The memory that failover replays may use now; nil if there is no mark.

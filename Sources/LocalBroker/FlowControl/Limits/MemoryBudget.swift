@@ -1,14 +1,14 @@
 /// Divides the memory high-water mark, so that with default settings no client can keep others out or make a failover
 /// impossible.
 ///
-/// Stored data is never discarded to make room, so it must stop growing before `MemoryGovernor` acts, at 7/8 of the
-/// mark. The memory between the empty node and that point is *usable*. The mark is divided as follows:
+/// Stored data is never discarded to make room, so it must stop growing well before `MemoryGovernor` acts, at 7/8 of
+/// the mark. The mark is divided as follows:
 ///
 /// | part | size | beyond it |
 /// |---|---|---|
 /// | The empty node | `emptyNodeBytes` | |
-/// | Sessions and retained messages | 5/6 of the usable memory | See below. |
-/// | Connections and their queues | 1/6 of the usable memory | `MemoryGovernor` sheds backlogs, then refuses clients. |
+/// | Sessions and retained messages | Up to 4/5 of the mark | See below. |
+/// | Connections and their queues | From there to 7/8 | `MemoryGovernor` sheds backlogs, then refuses clients. |
 /// | Unfinished large packets | 1/16 of the mark | Their senders wait. |
 /// | Held redirections | 1/32 of the mark | Their senders wait. |
 /// | Failover replay | 1/32 of the mark, and what stored data leaves free | Clients get only the newest messages. |
@@ -16,10 +16,14 @@
 /// The queues of offline sessions have no part of their own. They are on disk, and the governor drops their copies in
 /// memory as soon as it acts.
 ///
-/// Sessions and retained messages have separate parts, so that a program that fills one does not affect the other.
+/// Sessions and retained messages each have their own part. On a small host, sessions may also borrow what retained
+/// messages leave free, except for a reserve. A program that leaves sessions behind is therefore refused while others
+/// can still retain messages, and one that fills the retained store never takes the part of the sessions.
+///
 /// Every node has all retained messages, so a failover adds none. It does add sessions, so a node counts those that it
-/// would adopt together with its own. While they are being adopted, the promoted replica takes half as much memory
-/// again. That fits between the stored data and the mark, but the governor may refuse clients until it is freed.
+/// would adopt together with its own. While they are being adopted, the promoted replica takes about half as much
+/// memory again, and the governor may refuse clients until it is freed. With 512 MiB or more, that peak is below the
+/// mark. On a smaller host it can exceed the mark by a tenth, which is 88% of the host's memory with the default mark.
 ///
 /// The budget limits only what clients add: a further session ends with its connection, and a retained message for a
 /// further topic is refused. It never applies to loading, replication, migration or adoption, so data that exceeds it
@@ -32,8 +36,8 @@ struct MemoryBudget: Sendable {
     private static let emptyNodeBytes: Int = 52 << 20
     /// The resident memory of an adopted offline session with one subscription. It includes the gaps that the failover
     /// has left in the heap, and so exceeds that of a session that was created here.
-    private static let sessionBytes: Int = 2560
-    /// On a small host, sessions get more than half of the memory for stored data, until this many fit.
+    private static let sessionBytes: Int = 2048
+    /// On a small host, sessions get a larger part of the memory for stored data, until this many fit.
     private static let preferredSessionCount: Int = 60_000
     /// The default of `BrokerConfiguration.maximumSessions`.
     static let sessionCountMax: Int = BrokerConfiguration().maximumSessions
@@ -46,15 +50,31 @@ struct MemoryBudget: Sendable {
     // MARK: Stored data
 
     /// The memory for sessions and retained messages. A mark that hardly exceeds the empty node still allows some.
-    private var storedBytes: Int {
-        max(self.markBytes / 8 * 7 - Self.emptyNodeBytes, self.markBytes / 4) / 6 * 5
+    private var storedBytes: Int { max(self.markBytes / 5 * 4 - Self.emptyNodeBytes, self.markBytes / 5) }
+
+    /// The part of the free memory of retained messages that sessions cannot borrow.
+    private var retainedReserveBytes: Int { self.markBytes / 64 }
+
+    /// How many sessions fit even if the retained store is full.
+    var ownSessionCount: Int {
+        guard self.markBytes > 0 else { return .max }
+        let all = self.storedBytes / Self.sessionBytes
+        return min(max(all / 5 * 2, min(all / 5 * 4, Self.preferredSessionCount)), Self.sessionCountMax)
     }
 
-    /// How many sessions fit, including those that the node would adopt.
-    var sessionCount: Int {
-        guard self.markBytes > 0 else { return .max }
-        let all: Int = self.storedBytes / Self.sessionBytes
-        return min(max(all / 2, min(all / 5 * 4, Self.preferredSessionCount)), Self.sessionCountMax)
+    /// How many sessions fit beside the current retained messages, including those that the node would adopt.
+    func sessionCount(retainedCount: Int, retainedBytes: Int) -> Int {
+        // Half of the retained store's memory is for its count and half for its bytes, so the fuller half decides.
+        let needed = 2 * max(retainedCount * Self.retainedOverheadBytes, retainedBytes) + self.retainedReserveBytes
+        let fitting = (self.storedBytes - needed) / Self.sessionBytes
+        return max(self.ownSessionCount, min(fitting, Self.preferredSessionCount))
+    }
+
+    /// What this many sessions have borrowed from the retained store.
+    func loan(toSessions sessions: Int) -> RetainedLimits.Loan {
+        let borrowing = min(sessions, self.sessionCount(retainedCount: 0, retainedBytes: 0)) - self.ownSessionCount
+        let half = max(borrowing, 0) * Self.sessionBytes / 2
+        return RetainedLimits.Loan(count: half / Self.retainedOverheadBytes, bytes: half)
     }
 
     /// The limits of the retained store, with a budget for each setting that still has its default value.
@@ -66,7 +86,7 @@ struct MemoryBudget: Sendable {
         var limits = RetainedLimits(countMax: count, bytesMax: bytes)
         guard self.markBytes > 0 else { return limits }
         let isDefault: Bool = count == standard.countMax && bytes == standard.bytesMax
-        let share: Int = isDefault ? self.storedBytes - self.sessionCount * Self.sessionBytes : self.markBytes / 3 * 2
+        let share = isDefault ? self.storedBytes - self.ownSessionCount * Self.sessionBytes : self.markBytes / 3 * 2
         let fitting: Int = min(share / 2 / Self.retainedOverheadBytes, standard.countMax)
         let rest: Int = share - fitting * Self.retainedOverheadBytes
         if count == standard.countMax, fitting < count { limits.budgetCount = fitting }

@@ -33,6 +33,7 @@ final class MemoryWatch {
         let before = (self.governor.level, self.governor.refuses)
         let mark: Int = Self.markBytes(self.shared)
         if mark != self.governor.markBytes { self.governor = MemoryGovernor(markBytes: mark) }
+        self.shared.updateRetainedLoan()
         let directive = self.governor.onSample(residentBytes: resident, now: .now())
         self.shared.refusesSessionsForMemory.store(directive.refusesSessions, ordering: .relaxed)
         if (directive.level, directive.refuses) != before {

@@ -1,5 +1,11 @@
 /// How much the retained store may hold, and how long it remembers cleared topics.
 package struct RetainedLimits: Sendable, Equatable {
+    /// The part of the budget that sessions have borrowed. See `MemoryBudget`.
+    struct Loan: Sendable, Equatable {
+        var count: Int = 0
+        var bytes: Int = 0
+    }
+
     /// The maximum number of messages.
     package var countMax: Int
     /// How many bytes the topics and records of all entries may have. Each entry takes about 150 bytes more.
@@ -9,6 +15,8 @@ package struct RetainedLimits: Sendable, Equatable {
     var budgetCount: Int = .max
     /// Like `budgetCount`, for the bytes.
     var budgetBytes: Int = .max
+    /// Leaves less room for new topics. It affects neither the values of existing topics nor tombstones.
+    var loan: Loan = Loan()
     /// How long a tombstone is kept while no member is absent.
     package var tombstoneMilliseconds: UInt64
     /// The tombstone lifetime for expired messages. It can be short, because a message expires on all nodes at nearly
@@ -17,11 +25,12 @@ package struct RetainedLimits: Sendable, Equatable {
     /// How many tombstones are kept beyond their lifetime for absent members.
     static let dormantMax: Int = 100_000
 
-    /// How many messages clients may store. The same limit applies separately to tombstones, of which the oldest are
-    /// dropped.
-    var clientCountMax: Int { min(self.countMax, self.budgetCount) }
+    /// Beyond this many tombstones, the oldest are dropped.
+    var tombstoneCountMax: Int { min(self.countMax, self.budgetCount) }
+    /// How many messages clients may store.
+    var clientCountMax: Int { min(self.countMax, self.budgetCount - self.loan.count) }
     /// How many bytes clients may store.
-    var clientBytesMax: Int { min(self.bytesMax, self.budgetBytes) }
+    var clientBytesMax: Int { min(self.bytesMax, self.budgetBytes - self.loan.bytes) }
 
     package init(
         countMax: Int = 1_000_000,

@@ -197,8 +197,8 @@ struct RetainedState {
         guard isNew else {
             return growth > 0 && bytes - max(budget, self.bytesAtLastNewTopic) > budget / 4 ? .bytesLimit : nil
         }
-        if self.count >= self.limits.budgetCount { return .countLimit }
-        return bytes > budget ? .bytesLimit : nil
+        if self.count >= self.limits.clientCountMax { return .countLimit }
+        return bytes > budget - self.limits.loan.bytes ? .bytesLimit : nil
     }
 
     private static func times(_ limit: Int, _ factor: Int) -> Int {
@@ -264,7 +264,7 @@ struct RetainedState {
         } else if entry.isTombstone {
             let end = entry.expiryMilliseconds ?? .max
             self.tombstones.insert(RetainedDeadline(deadline: end, slot: slot, stamp: entry.stamp))
-            while self.tombstoneCount > self.limits.clientCountMax, self.tombstones.count > 0 {
+            while self.tombstoneCount > self.limits.tombstoneCountMax, self.tombstones.count > 0 {
                 self.forgetOldestTombstone()
             }
         } else if let expiry = entry.expiryMilliseconds {

@@ -43,6 +43,11 @@ package final class RetainedStore: Sendable {
         }
     }
 
+    /// Applies until the next call, or until the limits change.
+    func setLoan(_ loan: RetainedLimits.Loan) {
+        self.state.withLock { $0.limits.loan = loan }
+    }
+
     /// While `keeps` is true, tombstones outlast their lifetime, so that an absent member cannot restore deleted
     /// values.
     func setKeepsTombstones(_ keeps: Bool) {

@@ -423,7 +423,7 @@ final class RetainedCatchUp {
             // Unless the value comes from another node, the subscriber may have published it. [MQTT-3.8.3-3]
             guard clients.contains(session.clientID), !route.options.noLocal || topic.isRepaired else { return }
             if self.shard.reconciler.isEnabled {
-                session.state.updateLedger { ledger in
+                session.state.renewLedger { ledger in
                     guard ledger.unidentified.weight < Self.restatedMax else { return }
                     ledger.unidentified.insert(MessageID(restating: value))
                 }

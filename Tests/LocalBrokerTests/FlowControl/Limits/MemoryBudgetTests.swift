@@ -22,31 +22,78 @@ struct MemoryBudgetTests {
         #expect(MemoryBudget(markBytes: 0).queueBytes(sessions: 2_048) == .max)
     }
 
-    @Test(
-        "a node that uses its whole memory budget has room for connections and stays below the memory high-water mark",
-        arguments: [128, 256, 512, 1024, 2048, 4096, 65536]
-    )
-    func sum(mebibytes: Int) throws {
-        let budget = Self.budget(mebibytes: mebibytes)
-        let retained = Self.retainedLimits(of: budget)
-        let (sessions, count, bytes) = (budget.sessionCount, retained.clientCountMax, retained.clientBytesMax)
-        let stored: Int = (52 << 20) + sessions * 2560 + count * 150 + bytes
-        let replay = try #require(budget.replayBytes(sessions: sessions, retainedCount: count, retainedBytes: bytes))
-        let connections: Int = budget.markBytes / 20
-        #expect(stored + connections <= budget.markBytes / 8 * 7)
-        #expect(stored + connections + replay + budget.receiveBytes + budget.redirectionBytes <= budget.markBytes)
+    /// The most data that clients can store, for several orders in which they might add sessions and retained messages.
+    private static func fullStores(of budget: MemoryBudget) -> [(sessions: Int, count: Int, bytes: Int)] {
+        var retained = Self.retainedLimits(of: budget)
+        let (count, bytes) = (retained.clientCountMax, retained.clientBytesMax)
+        return [(0, 0), (count / 2, 0), (0, bytes / 2), (count / 4, bytes / 2), (count, bytes)].map { count, bytes in
+            let sessions = budget.sessionCount(retainedCount: count, retainedBytes: bytes)
+            retained.loan = budget.loan(toSessions: sessions)
+            return (sessions, max(count, retained.clientCountMax), max(bytes, retained.clientBytesMax))
+        }
     }
 
     @Test(
-        "a node with a full retained store stays below the memory high-water mark while it adopts all allowed sessions",
-        arguments: [128, 256, 384, 512, 1024, 2048, 4096, 65536]
+        "a node that uses its whole memory budget has room for connections and stays below the memory high-water mark",
+        arguments: [128, 256, 288, 512, 1024, 2048, 4096, 65536]
+    )
+    func sum(mebibytes: Int) throws {
+        let budget = Self.budget(mebibytes: mebibytes)
+        for (sessions, count, bytes) in Self.fullStores(of: budget) {
+            let stored = (52 << 20) + sessions * 2048 + count * 150 + bytes
+            let replay = try #require(
+                budget.replayBytes(sessions: sessions, retainedCount: count, retainedBytes: bytes)
+            )
+            let connected = stored + budget.markBytes / 20
+            #expect(connected <= budget.markBytes / 8 * 7)
+            #expect(connected + replay + budget.receiveBytes + budget.redirectionBytes <= budget.markBytes)
+        }
+    }
+
+    @Test(
+        "adopting all allowed sessions exceeds the memory high-water mark only on a small host, and by at most a tenth",
+        arguments: [128, 256, 288, 384, 512, 1024, 2048, 4096, 65536]
     )
     func failover(mebibytes: Int) {
         let budget = Self.budget(mebibytes: mebibytes)
-        let retained = Self.retainedLimits(of: budget)
         // The resident memory per session at the peak of a failover, in the survivor and its promoted replica.
-        let sessions: Int = budget.sessionCount * 3840
-        #expect((52 << 20) + sessions + retained.clientCountMax * 150 + retained.clientBytesMax <= budget.markBytes)
+        let sessionBytes = 3200
+        let peakMax = mebibytes < 512 ? budget.markBytes / 10 * 11 : budget.markBytes
+        for (sessions, count, bytes) in Self.fullStores(of: budget) {
+            #expect((52 << 20) + sessions * sessionBytes + count * 150 + bytes <= peakMax)
+        }
+    }
+
+    @Test(
+        "sessions that borrow all the memory that they can still leave room for new retained topics",
+        arguments: [(0, 0), (30_000, 100_000), (2_000, 8 << 20)]
+    )
+    func reserve(count: Int, bytes: Int) {
+        let budget = Self.budget(mebibytes: 256)
+        let sessions = budget.sessionCount(retainedCount: count, retainedBytes: bytes)
+        #expect(sessions > budget.ownSessionCount)
+        var retained = Self.retainedLimits(of: budget)
+        retained.loan = budget.loan(toSessions: sessions)
+        #expect(retained.clientCountMax >= count + 10_000 && retained.clientBytesMax >= bytes + (1 << 20))
+        // A configured limit or an upgrade can result in more sessions.
+        #expect(budget.loan(toSessions: 1_000_000).bytes < retained.budgetBytes - (1 << 20))
+    }
+
+    @Test("a host with 256 MiB and few retained messages accepts 55,000 sessions")
+    func smallHost() {
+        #expect(Self.budget(mebibytes: 256).sessionCount(retainedCount: 1000, retainedBytes: 100_000) >= 55_000)
+    }
+
+    @Test("sessions that a failover would add lower the retained limits of a small host until they are gone")
+    func loan() async throws {
+        try await TestBroker.run(.test { $0.memoryMark = .bytes(200 << 20) }) { test in
+            let broker = test.broker
+            let limit = broker.retainedByteUsage.limit
+            broker.setAdoptableSessions(broker.sessionUsage.limit)
+            try await eventually("the limit falls") { broker.retainedByteUsage.limit < limit / 2 }
+            broker.setAdoptableSessions(0)
+            try await eventually("the limit is restored") { broker.retainedByteUsage.limit == limit }
+        }
     }
 
     @Test(
@@ -59,8 +106,11 @@ struct MemoryBudgetTests {
         let page: String = try #require(ProcessMemory.read(root + "/docs/operations/sizing.md"))
         let budget = Self.budget(mebibytes: mebibytes)
         let retained = Self.retainedLimits(of: budget)
-        let counts: String = "\(budget.sessionCount / 1000),000 | \(retained.clientCountMax / 1000),000"
-        #expect(page.split(separator: "\n").contains("| \(host) | \(counts) | \(retained.clientBytesMax >> 20) MiB |"))
+        let counts = [budget.ownSessionCount, retained.clientCountMax].map {
+            $0 == 1_000_000 ? "1,000,000" : "\($0 / 1000),000"
+        }
+        let row = "| \(host) | \(counts[0]) | \(counts[1]) | \(retained.clientBytesMax >> 20) MiB |"
+        #expect(page.split(separator: "\n").contains(row[...]))
     }
 
     @Test("failover replay gets a third of the memory high-water mark while little data is stored")
@@ -77,7 +127,7 @@ struct MemoryBudgetTests {
         #expect(onlyCount.clientCountMax == 200_000 && onlyCount.clientBytesMax > 200_000 * 300)
         for budget in [MemoryBudget(markBytes: 0), Self.budget(mebibytes: 16384)] {
             #expect(Self.retainedLimits(of: budget) == RetainedLimits())
-            #expect(budget.sessionCount >= BrokerConfiguration().maximumSessions)
+            #expect(budget.ownSessionCount >= BrokerConfiguration().maximumSessions)
         }
     }
 

@@ -123,6 +123,23 @@ struct RetainedLimitTests {
         #expect(store.set("b", "54321", stamp: 2) == .stored)
     }
 
+    @Test("memory that sessions have borrowed keeps out new retained topics, but no new values and no tombstones")
+    func loan() {
+        var limits = RetainedLimits()
+        (limits.budgetCount, limits.budgetBytes) = (3, 100)
+        let store = RetainedStore(limits: limits)
+        for topic in ["a", "b", "c"] { store.set(topic, "1", stamp: 1) }
+        store.setLoan(RetainedLimits.Loan(count: 2, bytes: 95))
+        #expect(store.set("a", "1234567890", stamp: 2) == .stored)
+        for topic in ["b", "c"] { store.set(topic, "", stamp: 2) }
+        #expect(store.tombstoneCount == 2)
+        #expect(store.set("d", "1", stamp: 3) == .countLimit)
+        store.setLoan(RetainedLimits.Loan(count: 0, bytes: 95))
+        #expect(store.set("d", "1", stamp: 3) == .bytesLimit)
+        store.setLoan(RetainedLimits.Loan())
+        #expect(store.set("d", "1", stamp: 3) == .stored)
+    }
+
     @Test("when the retained store has more tombstones than its count limit allows, it evicts the oldest")
     func tombstoneLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 3))

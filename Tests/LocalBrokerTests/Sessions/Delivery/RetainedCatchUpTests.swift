@@ -168,7 +168,7 @@ struct RetainedCatchUpTests {
     func equalTimestampsInLedger() {
         let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
         var state = SessionState()
-        state.updateLedger { (ledger: inout SessionLedger) -> Void in ledger.unidentified.insert(value) }
+        state.renewLedger { (ledger: inout SessionLedger) -> Void in ledger.unidentified.insert(value) }
         let hasSame: Bool = withMessage(payload: "b", stamp: 2) { state.hasRestated($0) }
         let hasOther: Bool = withMessage(payload: "a", stamp: 2) { state.hasRestated($0) }
         #expect(hasSame)
