@@ -6,7 +6,7 @@ node, but its clients use neither TLS nor passwords. All clients use one node. A
 
     create      the clients create their sessions, subscriptions and messages
     serve       the clients return, and verify their messages; this is repeated after the restart and the failover
-    restart     both nodes are killed, start again, and synchronize
+    restart     both nodes are killed, start again, and synchronize; the lowest CPU time of three counts
     failover    the clients' node is killed, and its partner adopts the sessions
 
 CPU time is that of both nodes, less that of an empty pair in the same phase. Growth is the factor by which the CPU time
@@ -40,6 +40,7 @@ from replay import STALL_MILLISECONDS_MAX, initial_pair
 FACTOR: int = 10
 GROWTH_MAX: float = 2
 RESOLUTION_SECONDS: float = 0.05
+RESTARTS: int = 3
 # Longer than the write delay of `init`, within which the loss of both nodes may lose messages.
 WRITE_SECONDS: float = 0.5
 HEADER: str = (
@@ -73,6 +74,13 @@ def restart(first: Node, second: Node, directory: Path) -> Cost:
     return cost
 
 
+def cheapest_restart(first: Node, second: Node, directory: Path) -> Cost:
+    """Starting the processes costs more than a job of the usual size, and its variation would hide the job's cost."""
+    costs: list[Cost] = [restart(first, second, directory) for _ in range(RESTARTS)]
+    cheapest: Cost = min(costs, key=lambda cost: cost.cpu_seconds)
+    return replace(cheapest, stall_seconds=max(cost.stall_seconds for cost in costs))
+
+
 def fail_over(victim: Node, survivor: Node, directory: Path, sessions: int) -> Cost:
     def has_adopted() -> bool:
         status = survivor.status()
@@ -104,7 +112,7 @@ def run_phases(options: argparse.Namespace, job: Job) -> dict[str, Cost]:
             job.prepare(first)
         costs["serve"] = serve(job, first, directory, second)
         job.prepare(first)
-        costs["restart"] = restart(first, second, directory)
+        costs["restart"] = cheapest_restart(first, second, directory)
         costs["serve after restart"] = serve(job, first, directory, second)
         job.prepare(first)
         costs["failover"] = fail_over(first, second, directory, job.sessions)
