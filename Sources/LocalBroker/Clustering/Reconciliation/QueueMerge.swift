@@ -167,7 +167,7 @@ struct QueueMerge {
 
     /// Adds the deliveries that the client has acknowledged to the older copy, as far as they are known by now.
     func addHistory(to own: inout SessionState) {
-        own.updateLedger { $0.unidentified.formUnion(self.ledger.unidentified) }
+        own.renewLedger { $0.unidentified.formUnion(self.ledger.unidentified) }
         if !own.hasHistory, !self.history.isEmpty { own.history = DeliveryHistory() }
         own.history?.formUnion(self.history)
     }

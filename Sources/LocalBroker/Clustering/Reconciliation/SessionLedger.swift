@@ -132,7 +132,7 @@ struct SessionLedger: Sendable {
 
 extension SessionState {
     /// Changes the ledger, starting one if necessary, and postpones its retirement.
-    mutating func updateLedger(_ body: (inout SessionLedger) -> Void) {
+    mutating func renewLedger(_ body: (inout SessionLedger) -> Void) {
         var ledger: SessionLedger = self.ledger.take() ?? SessionLedger()
         ledger.retiresAfter = nil
         body(&ledger)

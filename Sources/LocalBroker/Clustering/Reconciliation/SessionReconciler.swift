@@ -83,14 +83,14 @@ final class SessionReconciler {
     func onUnsubscribed(_ filter: [UInt8], of session: Session) {
         guard self.isEnabled else { return }
         self.histories.startLedger(of: session)
-        session.state.updateLedger { $0.addUnsubscribed(FilterKey(filter)) }
+        session.state.renewLedger { $0.addUnsubscribed(FilterKey(filter)) }
     }
 
     /// The session is about to migrate. This node's replica may outlive the migration.
     func onDeparting(_ session: Session) {
         guard self.isEnabled else { return }
         let home: SessionHome = self.home(session.state.storedNumber)
-        session.state.updateLedger { $0.addHome(home) }
+        session.state.renewLedger { $0.addHome(home) }
         if self.shard.shared.configuration.promotion == nil { session.state.noteRunning(process: home.node) }
     }
 
@@ -117,7 +117,7 @@ final class SessionReconciler {
             session.state.ledger?.isRestored == true && self.shared.isRecording.load(ordering: .relaxed)
         if mayBeStale || session.state.provisional != nil || self.shared.hasUnreachableMembers.load(ordering: .relaxed)
         {
-            session.state.updateLedger { $0.releasesFirst = $0.releasesFirst || session.isBridge }
+            session.state.renewLedger { $0.releasesFirst = $0.releasesFirst || session.isBridge }
         }
         if session.state.provisional.take() != nil { session.state.hasResumeMark = true }
     }

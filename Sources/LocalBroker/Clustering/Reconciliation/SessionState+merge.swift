@@ -19,7 +19,7 @@ extension SessionState {
         }
         let hasHistory: Bool = self.hasHistory || other.hasHistory
         guard hasHistory || self.hasLedger || other.hasLedger else { return messages }
-        self.updateLedger { $0.merge(other.ledger ?? SessionLedger()) }
+        self.renewLedger { $0.merge(other.ledger ?? SessionLedger()) }
         merge.addHistory(to: &self)
         return messages
     }
@@ -59,7 +59,7 @@ extension SessionState {
             return []
         }
         let obsolete: [FilterKey] = self.subscriptions.keys.filter { !settled.contains($0) }
-        self.updateLedger { ledger in
+        self.renewLedger { ledger in
             ledger.isSuperseded = true
             for filter in obsolete { ledger.addUnsubscribed(filter) }
         }

@@ -79,7 +79,7 @@ extension Delivery {
             guard message.id.isPresent, session.phase == .present else { return false }
             self.shard.reconciler.histories.startLedger(of: session)
             if self.shard.reconciler.queued.contains(message.id, in: session) { return true }
-            session.state.updateLedger { $0.mayHaveDuplicates = true }
+            session.state.renewLedger { $0.mayHaveDuplicates = true }
             return false
         }
         if let failedPrimary = session.state.failedPrimary, failedPrimary.node == earlier.node {

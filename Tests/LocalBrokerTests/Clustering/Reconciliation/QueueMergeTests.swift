@@ -59,7 +59,7 @@ struct QueueMergeTests {
         other.queue.markSent(through: 2)
         var own = SessionState()
         own.addToHistory(MessageID(stream: 1, sequence: 1))
-        own.updateLedger { _ = $0.completed.insert(1) }
+        own.renewLedger { _ = $0.completed.insert(1) }
         _ = own.merge(other)
         #expect(own.owedReleases.all == [2])
     }

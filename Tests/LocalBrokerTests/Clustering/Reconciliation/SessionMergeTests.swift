@@ -198,7 +198,7 @@ struct SessionMergeTests {
     @Test("a session merge adds no messages for a subscription that the client has removed")
     func unsubscribed() {
         var own = SessionState()
-        own.updateLedger { $0.addUnsubscribed(self.filter) }
+        own.renewLedger { $0.addUnsubscribed(self.filter) }
         let added: SessionQueue = own.merge(self.state([1]))
         #expect(added.isEmpty)
         #expect(own.settledFilters == [self.filter])

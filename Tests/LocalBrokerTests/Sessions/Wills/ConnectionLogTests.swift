@@ -143,7 +143,7 @@ struct ConnectionLogTests {
         var copy = SessionState()
         let original = SessionHome(node: variant == "other primary" ? 3 : 1, number: 1)
         if variant != "resumed" { copy.provisional = ProvisionalSession(original: original) }
-        copy.updateLedger { $0.addHome(SessionHome(node: variant == "other peer" ? 3 : 2, number: 1)) }
+        copy.renewLedger { $0.addHome(SessionHome(node: variant == "other peer" ? 3 : 2, number: 1)) }
         withMessage(topic: "w", payload: "gone") { (message: MessageView) -> Void in
             var will = message
             will.id = MessageID(willOf: self.connection(1, shard.shared.wills.startStamp + 10))
