@@ -344,8 +344,11 @@ final class FuzzClient {
     func check(backlogMax: Int) {
         self.receive()
         // While the broker is not reading, it may send a message and then match an earlier, unread acknowledgement to
-        // it. Guessed identifiers are therefore kept until the broker reads again.
-        if !self.connection.isStalled, self.connection.core.phase != .connecting { self.guessed = [] }
+        // it. While the client is not reading, the message that it has acknowledged may still be in the broker's
+        // output. Guessed identifiers are therefore kept until both read again.
+        if !self.connection.isStalled, self.connection.core.phase != .connecting, self.channel.isWritable {
+            self.guessed = []
+        }
         if self.connection.backlog > backlogMax { self.breaks("\(self.connection.backlog) bytes wait for it") }
         guard self.isOpen else {
             if self.connection.session != nil { self.breaks("a session at a connection that is closed") }
