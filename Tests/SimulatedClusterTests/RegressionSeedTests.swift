@@ -18,6 +18,8 @@ struct RegressionSeedTests {
             (.outages, 182_951_269),
             // A promoted replica deleted a delayed will before the adopting node had stored it.
             (.all, 86),
+            // A migrated session still rejected a lagging peer's messages after that peer's copy was merged into it.
+            (.all, 836_476_440),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
         ] as [(ClusterSimulation.FaultProfile, UInt64)]

@@ -173,6 +173,39 @@ struct LaggingPeerTests {
         #expect(core.laggingCount == 0 && core.nextDeadline == nil)
     }
 
+    @Test(
+        "a session accepts a lagging peer's messages from that peer's marker for a merge into the session",
+        arguments: [("x", false), ("c", false), ("c", true)]
+    )
+    func merge(source: String, isMergeComplete: Bool) {
+        var core = self.core("b", knowing: ["a", "c", "x"])
+        let (first, _) = self.claim(&core, of: "s", others: ["c"])
+        let (other, _) = self.claim(&core, of: "other", others: ["c"])
+        if !isMergeComplete { _ = core.onLinkUp("x", now: self.now) }
+        let (number, _) = core.onMerge(clientID: "s", userName: nil, epoch: 9, from: source, now: self.now)
+        let key = ClaimKey(destination: "b", number: number)
+        let empty = ByteBuffer()
+        let offer = MigrationMessage.subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], empty)
+        _ = core.onMessage(offer, from: source, now: self.now)
+        _ = core.onInstalled(number, source: source, tableSequence: 5, now: self.now)
+        _ = core.onQuiesced(key, source: source, now: self.now)
+        var actions = ["a", "c"].flatMap { core.onMessage(.marker(key, source: source), from: $0, now: self.now) }
+        if isMergeComplete {
+            let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], empty)
+            actions += core.onMessage(state, from: source, now: self.now)
+            actions += core.onComplete(number, source: source, isReadable: true, now: self.now)
+            #expect(actions.contains(.finish(number, sources: [source], nil)))
+            actions += core.onStored(number, now: self.now) + core.onLinkUp("x", now: self.now)
+        }
+        #expect(!actions.contains(.acceptFrom(first, node: "x")))
+
+        actions = core.onMessage(.marker(key, source: source), from: "x", now: self.now)
+        #expect(actions.first == .acceptFrom(first, node: "x"))
+        #expect(!actions.contains(.acceptFrom(other, node: "x")))
+        let backlog = MigrationCore.Action.addResidual(first, source: "a", clientID: "s", self.residual, isLast: true)
+        #expect(core.onMessage(self.residual(first), from: "a", now: self.now).first == backlog)
+    }
+
     @Test("a migration completes even if a lagging peer's backlog arrives before its marker")
     func residualFirst() {
         var (core, number, _) = self.destination()

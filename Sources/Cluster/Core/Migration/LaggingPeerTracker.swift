@@ -33,6 +33,9 @@ import NIOCore
 /// - The session migrates again. The backlog follows it from node to node, and a source completes its own only when it
 ///   has that of the previous source. Until then the peer is *unsettled*, and is not asked for another marker.
 /// - The lagging peer itself claims the session. Its claim waits until the session accepts its messages.
+/// - Another copy of the session is merged into it, and a lagging peer sends its marker for that merge. The session
+///   accepts that peer's messages at once. The other copy no longer does, and the peer may not know the source's routes
+///   yet, so they would be lost. They can then overtake the backlog, or be repeated in it.
 /// - The backlog is late. The pause affects all of the peer's messages, so it lasts at most `holdTimeout`.
 /// - The marker is late. The session accepts the peer's messages `laggingPeerTimeout` after this node has linked with
 ///   it. In both cases, the backlog may still arrive later.
@@ -90,6 +93,18 @@ struct LaggingPeerTracker: Sendable {
     func unsettled(ofMigration number: UInt64?) -> Set<NodeID> {
         guard let number, let key = self.rejecting[number], let migration = self.migrations[key] else { return [] }
         return Set(migration.nodes.filter { !$0.value.isBacklogEnded }.keys)
+    }
+
+    /// The client of a migration whose session never rejected its lagging peers' messages, as in a merge.
+    func acceptingClient(of key: Key) -> String? {
+        self.rejecting[key.number] == key ? nil : self.migrations[key]?.clientID
+    }
+
+    /// The migrations for which a client's session rejects a node's messages, and lacks that node's marker.
+    func unmarkedKeys(of clientID: String, rejecting node: NodeID) -> [Key] {
+        (self.keysByClient[clientID] ?? []).filter { key in
+            self.migrations[key]?.nodes[node].map { $0.isRejected && !$0.isMarked } ?? false
+        }.sorted(by: Key.order)
     }
 
     // MARK: Migrations and their lagging peers

@@ -192,6 +192,17 @@ extension MigrationCore {
         return [.hold(origin)] + (found.isBacklogEnded ? self.acceptFrom(key, node, now: now) : [])
     }
 
+    /// Ends the rejection of a node's messages if its marker is for a merge into the rejecting session.
+    mutating func acceptIfMerging(_ key: MigrationKey, _ node: NodeID, now: NIODeadline) -> [Action] {
+        let claim = self.claims[key.number]
+        let isMerging = claim?.isNew == false && claim?.incoming[key.source] != nil
+        guard let clientID = isMerging ? claim?.message.clientID : self.laggingPeerTracker.acceptingClient(of: key)
+        else { return [] }
+        return self.laggingPeerTracker.unmarkedKeys(of: clientID, rejecting: node).flatMap {
+            self.acceptFrom($0, node, now: now)
+        }
+    }
+
     mutating func onResidual(
         _ key: MigrationKey,
         _ node: NodeID,

@@ -371,13 +371,15 @@ package struct MigrationCore: Sendable {
         }
         guard key.destination == self.name else { return actions }
         if let orphan = self.residualRoutes.orphans[key.number] { return self.onResidualRouteMarker(orphan, origin) }
+        let migration = MigrationKey(number: key.number, source: source)
+        if let node { actions += self.acceptIfMerging(migration, node, now: now) }
         if self.claims[key.number]?.incoming[source] != nil {
             actions.append(.markerForArriving(key.number, source: source, origin: origin))
             self.claims[key.number]?.incoming[source]?.onMarker(from: origin, node: node)
             self.awaitEarlyResiduals(key.number, source, now: now)
             actions += self.finishIfDone(key.number, now: now)
         } else {
-            actions += self.onLaggingPeerMarker(MigrationKey(number: key.number, source: source), origin, now: now)
+            actions += self.onLaggingPeerMarker(migration, origin, now: now)
         }
         return actions
     }
