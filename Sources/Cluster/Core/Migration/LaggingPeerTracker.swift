@@ -33,9 +33,9 @@ import NIOCore
 /// - The session migrates again. The backlog follows it from node to node, and a source completes its own only when it
 ///   has that of the previous source. Until then the peer is *unsettled*, and is not asked for another marker.
 /// - The lagging peer itself claims the session. Its claim waits until the session accepts its messages.
-/// - Another copy of the session is merged into it, and a lagging peer sends its marker for that merge. The session
-///   accepts that peer's messages at once. The other copy no longer does, and the peer may not know the source's routes
-///   yet, so they would be lost. They can then overtake the backlog, or be repeated in it.
+/// - Another copy is merged into the session. That copy stops receiving a lagging peer's messages at the peer's marker
+///   for the merge, and the peer may not know the source's routes yet. To avoid a loss, the session accepts the peer's
+///   messages from that marker on. These messages can overtake the backlog, or be repeated in it.
 /// - The backlog is late. The pause affects all of the peer's messages, so it lasts at most `holdTimeout`.
 /// - The marker is late. The session accepts the peer's messages `laggingPeerTimeout` after this node has linked with
 ///   it. In both cases, the backlog may still arrive later.

@@ -2,8 +2,9 @@ import NIOCore
 
 /// Ends connections in turns when thousands of clients close them at once, for example because a proxy has restarted.
 ///
-/// An event loop handles all ready sockets in one pass. Beyond the first batch, the will and the session wait for a
-/// later turn. So does closing a plain TCP socket that `onOpened` has prepared, unless its client has reset it.
+/// An event loop handles all ready sockets in one pass. Beyond the first batch, and as long as earlier connections are
+/// waiting, the will and the session wait for a later turn. So does closing a plain TCP socket that `onOpened` has
+/// prepared, unless its client has reset it.
 ///
 /// To other clients and nodes, the connection appears to be lost slightly later. Its client's next
 /// connection still follows the will, because a takeover on this node waits for a connection that `isEnding`, and a
