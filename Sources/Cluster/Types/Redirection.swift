@@ -11,6 +11,9 @@ package struct Redirection: Hashable, Sendable {
     package var restartedNode: UInt64
     /// The hash of the only client ID that accepts the message, or 0 for any.
     package var client: UInt64
+    /// The message is a retransmission whose original is in the failed primary's replica. The two have different
+    /// identities, so the sessions from that replica cannot recognize it by their ledgers.
+    package var isReplicated: Bool = false
 
     package init(failedPrimary: UInt64, restartedNode: UInt64 = 0, client: UInt64 = 0) {
         self.failedPrimary = failedPrimary

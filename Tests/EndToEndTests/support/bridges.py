@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import json
 import math
@@ -271,7 +272,8 @@ def expect_numbers(received: list[int], sent: range, qos: int) -> None:
     assert not missing, f"{len(missing)} messages are lost: {missing[:20]}"
     misplaced = [(found, expected) for found, expected in zip(distinct, sent, strict=True) if found != expected]
     assert not misplaced, f"{len(misplaced)} messages are out of order: {misplaced[:20]}"
-    assert qos == 1 or len(received) == len(distinct), f"{len(received) - len(distinct)} messages are duplicated"
+    repeated = [number for number, count in collections.Counter(received).items() if count > 1]
+    assert qos == 1 or not repeated, f"{len(repeated)} messages are duplicated, from {repeated[0]} to {repeated[-1]}"
 
 
 def state(node, name="hq"):

@@ -73,6 +73,7 @@ extension Delivery {
     /// or is not an intended receiver.
     func shouldSkip(_ message: MessageView, _ session: Session) -> Bool {
         guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
+        if session.state.failedPrimary?.hasReplicated(message) == true { return true }
         if let redirection = Redirection(origin) {
             let node: UInt64 = self.shared.nodeEpoch.load(ordering: .relaxed)
             guard redirection.selects(session, at: node, hasIdentity: message.id.isPresent) else { return true }
@@ -82,9 +83,7 @@ extension Delivery {
             session.state.renewLedger { $0.mayHaveDuplicates = true }
             return false
         }
-        if let failedPrimary = session.state.failedPrimary, failedPrimary.node == earlier.node {
-            return earlier.isReplicated
-        }
+        if session.state.failedPrimary?.node == earlier.node { return false }
         return session.state.subscriptionStarts.precede(
             message: earlier.takenAs,
             matching: session.state.subscriptions.keys.lazy.filter { (filter: FilterKey) -> Bool in

@@ -14,8 +14,8 @@ extension Delivery {
         records.withUnsafeReadableBytes { records in
             _ = MessageRecord.forEach(in: records) { message in
                 guard message.id.isPresent || message.isRedirected, message.groups.isEmpty else { return }
-                let earlier: Redirection? = MessageOrigin(message.origin).flatMap(Redirection.init)
-                message.withMark(earlier?.encoded ?? mark) { self.redirect($0, through: peers) }
+                let own = redirection.replacing(MessageOrigin(message.origin))
+                message.withMark(own == redirection ? mark : own.encoded) { self.redirect($0, through: peers) }
             }
         }
     }

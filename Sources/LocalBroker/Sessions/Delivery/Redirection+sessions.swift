@@ -7,7 +7,7 @@ extension Redirection {
         let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(
             node: self.failedPrimary,
             batch: 0,
-            isReplicated: false
+            isReplicated: self.isReplicated
         )
         MessageOrigin(node: self.restartedNode, publisher: self.client, packetID: 0, batch: 0, earlier: earlier)
             .write(to: &buffer)
@@ -36,6 +36,16 @@ extension Redirection {
     init?(_ origin: MessageOrigin) {
         guard origin.packetID == 0, let earlier = origin.earlier else { return nil }
         self.init(failedPrimary: earlier.node, restartedNode: origin.node, client: origin.publisher)
+        self.isReplicated = earlier.isReplicated
+    }
+
+    /// The redirection that replaces this origin. A message that is already redirected keeps its redirection.
+    func replacing(_ origin: MessageOrigin?) -> Redirection {
+        guard let origin, let earlier = origin.earlier else { return self }
+        if let existing = Redirection(origin) { return existing }
+        var redirection = self
+        redirection.isReplicated = earlier.isReplicated && earlier.node == self.failedPrimary
+        return redirection
     }
 }
 
