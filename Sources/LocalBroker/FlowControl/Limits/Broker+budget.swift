@@ -22,12 +22,11 @@ extension BrokerShared {
 
     /// The sessions and their limit: the memory budget if that is lower than a default setting, or else the setting.
     func sessionUsage(configuredLimit: Int) -> LimitUsage {
+        let configured = LimitUsage(used: self.directory.count, limit: configuredLimit)
+        guard configuredLimit == MemoryBudget.sessionCountMax else { return configured }
         let (count, bytes) = self.retained.withState { ($0.count, $0.budgetedBytes) }
         let fitting = self.memoryBudget.sessionCount(retainedCount: count, retainedBytes: bytes)
-        guard configuredLimit == MemoryBudget.sessionCountMax, fitting < configuredLimit else {
-            return LimitUsage(used: self.directory.count, limit: configuredLimit)
-        }
-        return LimitUsage(used: self.sessionsAfterFailover, limit: fitting)
+        return fitting < configuredLimit ? LimitUsage(used: self.sessionsAfterFailover, limit: fitting) : configured
     }
 
     /// Tells the retained store how much of its memory the sessions have borrowed.

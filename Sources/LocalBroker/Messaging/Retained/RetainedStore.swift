@@ -39,11 +39,12 @@ package final class RetainedStore: Sendable {
         self.state.withLock { state in
             var limits: RetainedLimits = limits
             limits.tombstoneMilliseconds = self.tombstoneMilliseconds
+            limits.loan = state.limits.loan
             state.limits = limits
         }
     }
 
-    /// Applies until the next call, or until the limits change.
+    /// Records how much of the store's memory the sessions have borrowed.
     func setLoan(_ loan: RetainedLimits.Loan) {
         self.state.withLock { $0.limits.loan = loan }
     }

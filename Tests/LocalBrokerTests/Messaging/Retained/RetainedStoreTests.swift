@@ -130,6 +130,8 @@ struct RetainedLimitTests {
         let store = RetainedStore(limits: limits)
         for topic in ["a", "b", "c"] { store.set(topic, "1", stamp: 1) }
         store.setLoan(RetainedLimits.Loan(count: 2, bytes: 95))
+        // A reload does not end the loan.
+        store.setLimits(limits)
         #expect(store.set("a", "1234567890", stamp: 2) == .stored)
         for topic in ["b", "c"] { store.set(topic, "", stamp: 2) }
         #expect(store.tombstoneCount == 2)
