@@ -56,18 +56,10 @@ extension MigrationCore {
             if now < self.expectsClientsUntil {
                 guard self.open.values.count(where: { !$0.isSent }) < Self.unsentMaxBesideClients else { return nil }
             }
-            self.shrinkIfSparse()
             while let session = self.waiting.popLast() {
                 if self.unclaimed.remove(session.clientID.hashValue) != nil { return session }
             }
             return nil
-        }
-
-        /// Frees unused capacity, because the memory of a promoted replica's host peaks during the last offers.
-        private mutating func shrinkIfSparse() {
-            guard self.waiting.capacity > 4_096, self.waiting.count < self.waiting.capacity / 4 else { return }
-            self.waiting = self.waiting.filter { self.unclaimed.contains($0.clientID.hashValue) }
-            self.unclaimed = Set(self.waiting.lazy.map(\.clientID.hashValue))
         }
 
         /// Withdraws a session that its client has claimed or discarded. If the session were offered anyway, the peer
