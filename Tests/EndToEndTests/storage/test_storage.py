@@ -39,8 +39,10 @@ def test_retained_messages_outlive_a_kill_and_a_stop(cluster, tmp_path):
     node.start()
     assert retained(node, "a/#", 1) == {"a/kept": "new"}
     with Client(node) as client:
+        # QoS 0 has no acknowledgement, so the delivery shows that the node has the message.
+        client.subscribe("a/unsure", 0)
         client.publish("a/unsure", "x", 0, retain=True)
-        until(lambda: len(retained(node, "a/unsure", 1)) == 1, "the QoS 0 message is taken in")
+        assert client.receive().payload == b"x"
     assert node.terminate() == 0
     node.start()
     assert retained(node, "a/#", 2) == {"a/kept": "new", "a/unsure": "x"}
