@@ -82,7 +82,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: dunlin}
       containers:
         - name: node
-          image: dunlin:0.7.0
+          image: dunlin:0.8.0
           env:
             - {name: DUNLIN_JOIN, value: dunlin-nodes}
             # Encrypts and authenticates traffic between nodes. Pods do not start until this Secret exists.

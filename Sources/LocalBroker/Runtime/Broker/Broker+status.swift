@@ -4,7 +4,7 @@ import Synchronization
 /// The version of this broker.
 public enum BrokerVersion {
     /// Major, minor and patch.
-    public static let current = "0.7.0"
+    public static let current = "0.8.0"
 }
 
 extension Broker {
