@@ -250,6 +250,7 @@ extension ClusterNode {
             return try await request.respond(on: status)
         }
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.addConsoleHandlers }) { add(&router) }
+        router.add(RoomRequest.self) { [broker = self.broker] in await broker.makeRoom(for: $0.demand) }
         self.addBridgePlacement(to: &router)
         self.addVirtualAddressRequests(to: &router)
         self.replayService?.addRequests(to: &router)

@@ -4,7 +4,6 @@ import LocalBroker
 
 /// What the bridges' settings mean for the node and its broker.
 extension ClusterNodeConfiguration {
-    private static let bridgeQueueBytesOnDisk: Int = 1 << 30
     private static let bridgeQueueBytesInMemory: Int = 64 << 20
 
     /// Validates `bridges`.
@@ -32,10 +31,7 @@ extension ClusterNodeConfiguration {
 
     /// The policies of all bridges, because a node may store the session of a bridge that it never runs.
     var bridgePolicies: [String: BridgeSessionPolicy] {
-        let defaultBytes: Int =
-            if case .directory = self.broker.storage { Self.bridgeQueueBytesOnDisk } else {
-                Self.bridgeQueueBytesInMemory
-            }
+        let defaultBytes: Int? = self.dataPath == nil ? Self.bridgeQueueBytesInMemory : nil
         var policies: [String: BridgeSessionPolicy] = [:]
         for bridge in self.bridges {
             policies[bridge.name] = BridgeSessionPolicy(

@@ -30,20 +30,19 @@ final class FirstPeerNotice: Sendable {
         guard replicas.count > 0 else {
             let isInMemory = if case .none = self.configuration.broker.storage { true } else { false }
             guard isInMemory else { return "\(subject) are not replicated, and would not survive the loss of its disk" }
-            let advice = self.configuration.replicas == nil ? "give it --join or --data too" : "remove --replicas 0"
+            let advice = self.configuration.replicas == nil ? "set --data to a directory" : "remove --replicas 0"
             return "\(subject) are not replicated, and would not survive its failure; for failover, \(advice)"
         }
         if replicas.canBeHeld(byMemberWith: peerTags) {
             guard !replicas.hasStorage else { return nil }
             return """
                 \(subject) are replicated in memory: they survive its failure, but not a power cut of all nodes; \
-                set --data to store them
+                set --data to a directory to store them
                 """
         }
         return """
             \(subject) would not survive \(replicas.hasStorage ? "the loss of its disk" : "its failure") until a \
-            node joins that can hold their replica; for failover, give every node \
-            \(replicas.hasStorage ? "--data" : "--join or every node --data"), including the first
+            node joins that can hold their replica; for failover, give every node a data directory (--data)
             """
     }
 

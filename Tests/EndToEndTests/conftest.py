@@ -8,7 +8,7 @@ import pytest
 pytest.register_assert_rewrite("support")
 
 from support.cluster import Cluster
-from support.dunlin import BINARY, FULL, ROOT, Load, require
+from support.dunlin import BINARY, ENVIRONMENT, FULL, ROOT, Load, require, unique
 from support.network import Network, enter_own_namespace, namespaces_possible
 from support.node_process import take_failures
 from support.tiers import default_tier
@@ -57,6 +57,21 @@ def pytest_runtest_call():
 
 
 pytest_runtest_teardown = pytest_runtest_call
+
+
+@pytest.fixture(scope="session", autouse=True)
+def default_state_home(tmp_path_factory):
+    """Keeps the nodes that shared fixtures start without `--data` out of the user's home directory."""
+    os.environ["XDG_STATE_HOME"] = ENVIRONMENT["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+
+
+@pytest.fixture(autouse=True)
+def state_home(default_state_home, tmp_path_factory, monkeypatch):
+    """A node that is started without `--data` finds no data of another test."""
+    path = tmp_path_factory.getbasetemp() / unique("state")
+    monkeypatch.setenv("XDG_STATE_HOME", str(path))
+    monkeypatch.setitem(ENVIRONMENT, "XDG_STATE_HOME", str(path))
+    return path
 
 
 @pytest.fixture

@@ -117,6 +117,7 @@ actor HealthService {
         let response = try await status.respond()
         let own: [Alert] = await self.monitor.localAlerts(response, of: status)
         await self.storeIfDue()
+        if let cluster = node.cluster { await RoomRequest.send(from: node.broker, cluster, holding: response.replicas) }
         let plan: SurveySchedule.Plan = self.surveys.plan(
             own: own,
             hasDifferences: !self.differences.isEmpty,

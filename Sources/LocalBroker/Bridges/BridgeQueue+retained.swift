@@ -69,7 +69,7 @@ extension BridgeQueue {
     private func isReady(_ replay: RetainedDelivery, _ connection: Connection) -> Bool {
         guard let policy = self.bridge.policy else { return false }
         guard replay.options.qos > 0 else { return connection.acceptsMessages }
-        return (connection.acceptsMessages || (policy.upgradesQoS && policy.queueBytes > 0)) && self.hasRoomForRetained
+        return (connection.acceptsMessages || (policy.upgradesQoS && policy.queueBytes != 0)) && self.hasRoomForRetained
     }
 
     var hasRoomForRetained: Bool {

@@ -37,21 +37,33 @@ struct BridgeQueue {
     /// settings never trims the queue.
     var bytesMax: Int {
         let largest: Int = self.shard.shared.storage == nil ? Self.unstoredBytesMax : BrokerConfiguration.bytesMax
-        guard let bytes = self.bridge.policy?.queueBytes else { return largest }
+        guard let policy = self.bridge.policy else { return largest }
+        guard let bytes: Int = policy.queueBytes else {
+            // As for a client, the disk sets no limit while the queue temporarily takes twice its space.
+            guard self.session.phase == .present, self.session.sink == nil, !self.session.isMerging else {
+                return largest
+            }
+            return min(self.shard.diskBytesMax(of: self.session, isConnected: false), largest)
+        }
         return bytes == 0 ? Self.transientBytes : min(bytes, largest)
     }
 
-    /// The limit that applies now. If the limit is lowered below the queue's size, that size serves as the limit until
-    /// the queue has drained, so that a mistyped setting deletes no backlog.
+    /// The limit that applies now. If the limit falls below the queue's size, that size serves as the limit until the
+    /// queue has drained, so that neither a mistyped setting nor a shrinking share of the disk deletes a backlog.
     private func capacity() -> Int {
         let (limit, bytes): (Int, Int) = (self.bytesMax, self.session.state.queue.byteCount)
         guard self.session.phase == .present else { return max(limit, bytes) }
-        if self.bridge.oversize?.limit != limit || bytes <= limit { self.bridge.oversize = (limit, bytes) }
+        let setting: Int? = self.bridge.policy?.queueBytes
+        if self.bridge.oversize.map({ $0.setting != setting }) ?? true || bytes <= limit {
+            self.bridge.oversize = (setting, bytes)
+        }
         return max(limit, self.bridge.oversize?.bytes ?? 0)
     }
 
     /// The number of bytes by which a bridge's migrating session may exceed the in-memory size limit of a client's.
-    var extraImageBytes: Int { 2 * min(self.bytesMax, Self.unstoredBytesMax) }
+    var extraImageBytes: Int {
+        2 * (self.bridge.policy?.queueBytes == nil ? Self.unstoredBytesMax : min(self.bytesMax, Self.unstoredBytesMax))
+    }
 
     /// More of the tail is read when the waiting messages in memory take less than half of this many bytes.
     var residentBytes: Int { self.shard.shared.configuration.queueMemoryBytes * Self.residentFactor }
@@ -73,7 +85,9 @@ struct BridgeQueue {
     /// Whether another copy of the queue, of this size, may have dropped messages while it was disconnected.
     func mayHaveShrunk(to bytes: Int) -> Bool {
         guard let policy = self.bridge.policy else { return true }
-        return policy.maximumAgeSeconds != nil || (policy.dropsOldest && bytes > self.bytesMax / 2)
+        // The other node's share of its disk is not known here.
+        let mayBeFull: Bool = policy.queueBytes == nil || bytes > self.bytesMax / 2
+        return policy.maximumAgeSeconds != nil || (policy.dropsOldest && mayBeFull)
     }
 
     /// Whether memory pressure stops the growth of a queue that is not on disk. Such a queue is never shortened.
@@ -105,7 +119,7 @@ struct BridgeQueue {
             return MissedRetained(queue: self).withholdImported()
         }
         guard qos != .atMostOnce else { return self.sendUnqueued(message, retain: retain) }
-        guard policy.queueBytes > 0 || self.isForwarding else {
+        guard policy.queueBytes != 0 || self.isForwarding else {
             MissedRetained(queue: self).add(message)
             return self.bridge.countDropped(1)
         }
@@ -200,6 +214,12 @@ struct BridgeQueue {
             return self.session.state.queue.byteCount - allowance <= allowed
         }
         if fits(withAllowance: false) || self.expired.makeRoom(fits: fits) { return true }
+        let excess: Int = self.session.state.queue.byteCount - allowed
+        if policy.queueBytes == nil, self.shard.mayExceedDiskShare(by: excess, disconnectedAt: nil) {
+            // The queue may keep this size, so that `trim` does not drop as much later.
+            self.bridge.oversize = (nil, self.capacity() + excess + MessageID.size)
+            return true
+        }
         // A message that exceeds the whole queue must not empty it.
         let dropsOldest: Bool = policy.dropsOldest && allowed >= 0
         if dropsOldest { self.dropOldest(above: allowed) }
@@ -216,10 +236,10 @@ struct BridgeQueue {
     func trim() {
         guard let policy = self.bridge.policy else { return }
         if policy.maximumAgeSeconds != nil { self.expired.discardOldest() }
-        if policy.dropsOldest, policy.queueBytes > 0 { self.dropOldest(above: self.capacity()) }
+        if policy.dropsOldest, policy.queueBytes != 0 { self.dropOldest(above: self.capacity()) }
     }
 
-    private static let fullReason: String = "its queue is full (setting: queue-size)"
+    private static let fullReason: String = "its queue is full (setting: queue-size, or add disk space)"
 
     private func dropOldest(above bytes: Int) {
         while self.session.state.queue.byteCount > bytes, let entry = self.session.state.queue.nextWaiting() {

@@ -17,8 +17,9 @@ final class BridgeSession {
     var remoteRetained: RemoteRetained?
     /// The current connection has received the remote broker's retained messages.
     var hasReadRemote: Bool = false
-    /// The queue's limit at the last check, and the queue's size when that limit took effect or was last met.
-    var oversize: (limit: Int, bytes: Int)?
+    /// The queue's configured size at the last check, and its actual size when that setting took effect or its limit
+    /// was last met.
+    var oversize: (setting: Int?, bytes: Int)?
     var unstored: UnstoredBacklog = UnstoredBacklog()
     /// The message being queued was published at QoS 0, so no publisher waits for its write.
     var isQueuingUnacknowledged: Bool = false

@@ -15,8 +15,9 @@ package struct BridgeSessionPolicy: Hashable, Sendable {
         }
     }
 
-    /// The size of the queue. With 0, messages are queued only while the bridge is forwarding.
-    package var queueBytes: Int
+    /// The size of the queue; nil for an offline client's share of the disk. With 0, messages are queued only while the
+    /// bridge is forwarding.
+    package var queueBytes: Int?
     package var dropsOldest: Bool
     /// Caps the expiry of queued messages.
     package var maximumAgeSeconds: Int?
@@ -27,7 +28,7 @@ package struct BridgeSessionPolicy: Hashable, Sendable {
     /// Whether some topics are forwarded in both directions.
     package var isTwoWay: Bool = false
 
-    package init(queueBytes: Int, dropsOldest: Bool = true, maximumAgeSeconds: Int? = nil, upgradesQoS: Bool = true) {
+    package init(queueBytes: Int?, dropsOldest: Bool = true, maximumAgeSeconds: Int? = nil, upgradesQoS: Bool = true) {
         self.queueBytes = queueBytes
         self.dropsOldest = dropsOldest
         self.maximumAgeSeconds = maximumAgeSeconds

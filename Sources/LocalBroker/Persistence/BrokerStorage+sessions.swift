@@ -242,6 +242,7 @@ extension BrokerStorage {
             }.get()
         }
         shared.downtime.begin(self.downtime, lastMessage: last)
+        shared.abandoned.outages = self.outages
         self.noteUse()
         return adoptedCount
     }

@@ -60,6 +60,7 @@ struct BrokerStorage: Sendable {
     /// Continues the clock of the previous process.
     let clock: MonotonicClock
     let downtime: Downtime
+    let outages: Outages
     /// The position that the previous process had reached in each peer's stream.
     let peerPositions: [PeerPosition]
     /// The cluster members that the previous process knew.
@@ -183,6 +184,8 @@ struct BrokerStorage: Sendable {
         var identity = BrokerIdentity(configuration, nowMilliseconds: now.wallMilliseconds)
         var clock = MonotonicClock(startMilliseconds: now.wallMilliseconds, at: now.uptime)
         var downtime = Downtime()
+        var outages: Outages?
+        var stoppedAt: UInt64 = 0
         var positions: [PeerPosition] = []
         var knownMembers: [KnownMember] = []
         var membership = StoredMembership()
@@ -205,6 +208,8 @@ struct BrokerStorage: Sendable {
                 case StoredClock.settingName:
                     guard let stored = StoredClock(setting) else { break }
                     (clock, downtime) = (stored.clock(resumingAt: now), stored.downtime(until: now))
+                    stoppedAt = stored.monotonicMilliseconds
+                case Outages.settingName: outages = Outages(setting)
                 case KnownMember.settingName: knownMembers = KnownMember.read(setting)
                 case Self.sessionsName: use = SessionsUse(setting.value)
                 case Stored.Setting.incompleteMarkName: isIncomplete = true
@@ -222,6 +227,8 @@ struct BrokerStorage: Sendable {
         positions.removeLast(stale.count)
         self.clock = clock
         self.downtime = downtime
+        outages?.onRestart(stoppedAt: stoppedAt, now: clock.startMilliseconds)
+        self.outages = outages ?? Outages(start: clock.startMilliseconds)
         self.hasDirectory = hasDirectory
         self.peerPositions = positions
         self.temporaryBans = temporaryBans
@@ -254,6 +261,7 @@ struct BrokerStorage: Sendable {
                 date: downtime.dateToStore(now.wallMilliseconds, peerDates: []),
                 monotonicMilliseconds: clock.startMilliseconds
             ).setting,
+            self.outages.setting,
             Stored.Setting(
                 name: Self.sessionsName,
                 value: SessionsUse(last: lastUse, latest: identity.bootEpoch).value

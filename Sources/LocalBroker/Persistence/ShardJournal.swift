@@ -85,6 +85,7 @@ struct ShardJournal {
     fileprivate var open: [UInt64: [StoragePromise]] = [:]
     /// Partial promises that `whenStored` still waits for, in order.
     fileprivate var partial: CircularBuffer<(number: UInt64, promise: StoragePromise)> = .init(initialCapacity: 1)
+    fileprivate let subscriberWaits: SubscriberWaits = SubscriberWaits()
     fileprivate var lastNumber: UInt64 = 0
     fileprivate var lastGroup: UInt64 = 0
     /// The highest number of a stored message on this shard.
@@ -201,6 +202,7 @@ struct ShardJournal {
         if isBarrier { self.barrier = self.lastNumber }
         self.open[self.lastNumber] = promises
         submission.tickets = [StorageWriter.Ticket(shard: shard, number: self.lastNumber)]
+        submission.tickets[0].awaitsSubscribers = promises.last?.subscribers == .awaited
         swap(&submission.tickets[0].writeObservers, &self.writeObservers)
         return submission
     }
@@ -226,6 +228,13 @@ extension Shard {
     func requireWrite() {
         if !self.journal.isUrgent { self.journal.stopDeferring() }
         self.beginTick()
+    }
+
+    /// Lets the subscribers' acknowledgements fulfill this tick's promise if its messages do not fit on the disk.
+    func awaitSubscribers() {
+        // An ordered tick puts the deliveries of all shards into one unit of the `StorageBacklog`.
+        self.requireWrite()
+        self.awaitStorage().subscribers = .awaited
     }
 
     /// Ends the write delay for the changes of this tick and earlier ones, because a client or a transfer is blocked on
@@ -407,6 +416,7 @@ extension Shard {
         if !isStored { self.journal.isUnconfirmed = true }
         for ticket in tickets {
             if ticket.postponed != nil { self.journal.isUnconfirmed = true }
+            if ticket.awaitsSubscribers { self.journal.subscriberWaits.end(ticket.number, isDelivered: isStored) }
             while ticket.postponed == nil, let first = self.journal.partial.first, first.number <= ticket.number {
                 self.journal.partial.removeFirst()
                 first.promise.isPartial = false
@@ -414,6 +424,9 @@ extension Shard {
             }
             for promise in self.journal.open.removeValue(forKey: ticket.number) ?? [] {
                 promise.isPartial = isStored && ticket.postponed != nil
+                if promise.subscribers == .awaited {
+                    self.journal.subscriberWaits.begin(promise, ticket, isStored: isStored, on: self)
+                }
                 self.fulfill(promise, isStored: isStored && ticket.postponed != .ownMessages)
                 if promise.isPartial, !promise.afterwards.isEmpty {
                     self.journal.partial.append((number: ticket.number, promise: promise))

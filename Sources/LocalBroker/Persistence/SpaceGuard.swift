@@ -24,6 +24,8 @@ final class SpaceGuard: Sendable {
     /// `maximumQueuedBytes`.
     private let offlineQueueBytes: Atomic<Int> = Atomic(64 << 20)
     private let connectedQueueBytes: Atomic<Int> = Atomic(64 << 20)
+    private let crowdedOut: Atomic<Bool> = Atomic(false)
+    private let deletingQueues: Atomic<Bool> = Atomic(false)
 
     init(storage: SQLiteStorage, logger: Logger) {
         self.storage = storage
@@ -32,6 +34,11 @@ final class SpaceGuard: Sendable {
 
     var isFull: Bool { self.budget.withLock { $0.isFull } }
     var hasBacklog: Bool { self.waiting.withLock { !$0.backlog.isEmpty } }
+
+    /// See `QueueSpace.isCrowdedOut`. Safe on any thread.
+    var isCrowdedOut: Bool { self.crowdedOut.load(ordering: .relaxed) }
+    /// Whether the last measurement included the queues of ended sessions. Safe on any thread.
+    var isDeletingQueues: Bool { self.deletingQueues.load(ordering: .relaxed) }
 
     @inline(__always)
     func fits(bytes: Int) -> Bool { bytes <= self.credit.load(ordering: .relaxed) }
@@ -49,6 +56,7 @@ final class SpaceGuard: Sendable {
             var changed: QueueSpace = space
             change(&changed)
             space = changed
+            self.crowdedOut.store(changed.isCrowdedOut, ordering: .relaxed)
             guard changed.capacity > 0 else { return }
             let limits: QueueSpace.Limits = changed.limits
             self.offlineQueueBytes.store(limits.offline, ordering: .relaxed)
@@ -80,11 +88,13 @@ final class SpaceGuard: Sendable {
                 size: space.database,
                 used: space.database - space.reusable,
                 free: space.free,
+                reserve: space.reserve,
                 hasObsoleteQueues: hasObsoleteQueues,
                 now: .now()
             )
             if let replicaBytes { $0.onReplicas(size: replicaBytes, used: 0, free: space.free, now: .now()) }
         }
+        self.deletingQueues.store(hasObsoleteQueues, ordering: .relaxed)
         self.update { budget in
             if !hasPendingChanges { budget.onWritten() }
             budget.onMeasured(space, now: .now)

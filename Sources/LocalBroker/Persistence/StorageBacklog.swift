@@ -2,9 +2,10 @@ import NIOCore
 
 /// Holds new messages that do not fit on the disk, so that acknowledgements and deletions can commit without them.
 ///
-/// The backlog has only messages that could not be refused, mainly those from peers. They are released in order,
-/// together with the QoS 2 receipts and peer positions that record their arrival. A peer keeps its messages until they
-/// are released and stored, so the limits of its link also bound the backlog.
+/// The backlog has messages that could not be refused, mainly those from peers, and those that connected subscribers
+/// are about to acknowledge (`UnstoredDelivery`). They are released in order, together with the QoS 2 receipts and peer
+/// positions that record their arrival. A peer keeps its messages until they are released and stored, so the limits of
+/// its link also bound the backlog.
 struct StorageBacklog: Sendable {
     /// The postponed part of submissions that belong in one transaction.
     private struct Unit: Sendable {
@@ -19,6 +20,10 @@ struct StorageBacklog: Sendable {
     private var entries: [StorageKey: (entry: JournalEntry, unit: UInt64)] = [:]
     private var keysBySession: [UInt64: Set<StorageKey>] = [:]
     private var lastUnit: UInt64 = 0
+    /// For each unit whose tickets await subscribers, those tickets and the number of its remaining entries.
+    private var awaited: [UInt64: (tickets: [StorageWriter.Ticket], count: Int)] = [:]
+    /// The awaited units that have just lost their last entry.
+    private var emptied: [UInt64] = []
 
     var isEmpty: Bool { self.units.isEmpty }
 
@@ -54,6 +59,7 @@ struct StorageBacklog: Sendable {
             }
             joined = StorageSubmission(entries: [])
         }
+        if !admitted.isEmpty { admitted[admitted.count - 1].tickets += self.takeEmptied() }
         return admitted
     }
 
@@ -80,6 +86,7 @@ struct StorageBacklog: Sendable {
             released.tickets += unit.tickets.map { StorageWriter.Ticket(shard: $0.key, number: $0.value) }
             self.units.removeFirst()
         }
+        released.tickets += self.takeEmptied()
         guard !released.entries.isEmpty || self.units.count < unitCount else { return nil }
         if self.isEmpty { self = StorageBacklog() }
         return released
@@ -98,6 +105,21 @@ struct StorageBacklog: Sendable {
             if delivery.message > last { messages.append(StoredMessage(delivery: delivery, record: record)) }
         }
         return messages.sorted { $0.delivery.message < $1.delivery.message }
+    }
+
+    /// Returns the tickets of the emptied units. It also removes those units, because the oldest one may wait for
+    /// months.
+    private mutating func takeEmptied() -> [StorageWriter.Ticket] {
+        exchange(&self.emptied, with: []).flatMap { (number: UInt64) -> [StorageWriter.Ticket] in
+            if let index = self.units.lastIndex(where: { $0.number == number }), index > self.units.startIndex,
+                self.units[index].positions.isEmpty
+            {
+                let tickets: [Int: UInt64] = self.units[index].tickets
+                self.units[self.units.index(before: index)].tickets.merge(tickets, uniquingKeysWith: max)
+                self.units.remove(at: index)
+            }
+            return self.awaited.removeValue(forKey: number)?.tickets ?? []
+        }
     }
 
     private func keys(of session: UInt64) -> Set<StorageKey> { self.keysBySession[session] ?? [] }
@@ -120,6 +142,7 @@ struct StorageBacklog: Sendable {
         var rest = StorageSubmission(entries: [], reads: submission.reads)
         var receipts: [StorageKey] = []
         let hasMessages: Bool = submission.bytes > 0
+        var changesEarlierUnit: Bool = false
         for entry in submission.entries {
             switch entry {
             case .enqueue(let delivery, _):
@@ -130,6 +153,7 @@ struct StorageBacklog: Sendable {
                 let key = StorageKey.retained(topic: value.topic)
                 if let stamp = self.stamp(of: value.topic) {
                     if stamp <= value.stamp { self.entries[key]?.entry = entry }
+                    changesEarlierUnit = true
                 } else {
                     self.insert(entry, for: key)
                     unit.keys.append(key)
@@ -153,7 +177,17 @@ struct StorageBacklog: Sendable {
             ticket.postponed = hasMessages ? .ownMessages : .earlierMessages
             rest.tickets.append(ticket)
         }
+        if hasMessages, !changesEarlierUnit { self.watch(unit, for: submission.tickets.filter(\.awaitsSubscribers)) }
         return rest
+    }
+
+    private mutating func watch(_ unit: Unit, for tickets: [StorageWriter.Ticket]) {
+        guard !tickets.isEmpty else { return }
+        var tickets: [StorageWriter.Ticket] = tickets
+        for index in tickets.indices { tickets[index].postponed = .earlierMessages }
+        let count: Int = Set(unit.keys).count { self.entries[$0]?.unit == unit.number }
+        self.awaited[unit.number] = (tickets, count)
+        if count == 0 { self.emptied.append(unit.number) }
     }
 
     /// Applies a change to the postponed entries. Returns true if the change need not be written to the database too.
@@ -200,6 +234,8 @@ struct StorageBacklog: Sendable {
     @discardableResult
     private mutating func remove(_ key: StorageKey) -> JournalEntry? {
         guard let held = self.entries.removeValue(forKey: key) else { return nil }
+        self.awaited[held.unit]?.count -= 1
+        if self.awaited[held.unit]?.count == 0 { self.emptied.append(held.unit) }
         if let session = key.session {
             _ = self.keysBySession[session]?.remove(key)
             if self.keysBySession[session]?.isEmpty == true { self.keysBySession[session] = nil }

@@ -8,7 +8,15 @@ final class StoragePromise {
         case failed
     }
 
+    /// Whether the subscribers' acknowledgements can replace a write that lacks disk space (`SubscriberWaits`).
+    enum Subscribers {
+        case notAwaited
+        case awaited
+        case done
+    }
+
     var outcome = Outcome.open
+    var subscribers: Subscribers = .notAwaited
     /// Messages of this tick or an earlier one are waiting for disk space. The outcome covers this tick only.
     var isPartial: Bool = false
     /// For a deferred promise: its tick asked to skip the write delay.
@@ -30,7 +38,8 @@ final class StoragePromise {
     private var hasFailedShard: Bool = false
 
     var outcomeForClients: Outcome {
-        self.openShards > 0 || self.outcome == .open ? .open : self.hasFailedShard ? .failed : self.outcome
+        if self.openShards > 0 || self.outcome == .open || self.subscribers == .awaited { return .open }
+        return self.hasFailedShard ? .failed : self.subscribers == .done ? .stored : self.outcome
     }
 
     func onShardConfirmed(isStored: Bool) {

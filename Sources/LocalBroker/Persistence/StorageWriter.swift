@@ -32,6 +32,9 @@ final class StorageWriter: Sendable {
         /// Set if the write omits messages for lack of disk space. This ticket or a later one of the same shard is
         /// reported again, without this mark, when they are written.
         var postponed: Postponed?
+        /// If its own messages are postponed, the ticket is reported again once they are all deleted or written, even
+        /// if earlier ones still wait.
+        var awaitsSubscribers: Bool = false
         /// Called on the writer's task after a complete write, before it is replicated.
         var writeObservers: [@Sendable () -> Void] = []
     }
@@ -182,6 +185,8 @@ final class StorageWriter: Sendable {
         if let space = self.space {
             submission.bytes = SpaceEstimate.total(of: submission.entries)
             space.onSubmitted(bytes: submission.bytes)
+            // On a full disk, a publisher may be waiting for a deletion.
+            if !space.fits(bytes: 1) { submission.urgency = .immediate }
         }
         let due: NIODeadline? = self.state.withLock { [submission] state in
             let released: [StorageSubmission] = state.submissions.add(submission, from: shard)

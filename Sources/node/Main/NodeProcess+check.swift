@@ -22,7 +22,14 @@ extension NodeProcess {
         try self.logFile?.check()
         _ = try self.makeConsole()
         try self.settings.bridges.checkFiles(on: self.configuration.name)
-        try await ClusterNode.check(self.configurationWithHTTPAccess())
+        var configuration: ClusterNodeConfiguration = try self.configurationWithHTTPAccess()
+        // The broker creates only the last level of a directory's path, and would report the others as missing.
+        if try self.defaultData?.check() == false { configuration.broker.storage = .custom(MemoryStorage()) }
+        do {
+            try await ClusterNode.check(configuration)
+        } catch {
+            throw self.defaultData?.explained(error) ?? error
+        }
         guard self.options.control.controlSocket != nil, let place = self.controlPlace() else { return }
         do throws(ControlFailure) {
             try ControlServer.check(place) { self.predecessor(at: $0) != nil }

@@ -63,7 +63,7 @@ extension NodeProcess {
     private func makeRouter(_ node: ClusterNode, _ console: Console?) -> ControlRouter {
         let name = node.name
         var router = node.router
-        let data = DataRequest.Response(node: name, data: self.options.storage.data?.path)
+        let data = DataRequest.Response(node: name, data: self.options.storage.directory)
         router.add(DataRequest.self) { _ in data }
         let importer = ImportReceiver(node.statusCollector)
         router.add(ImportRequest.self) { try await importer.respond($0) }

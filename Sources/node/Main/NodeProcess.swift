@@ -21,6 +21,7 @@ struct NodeProcess {
     let configuration: ClusterNodeConfiguration
     let logger: Logger
     let stopping: StopSignals
+    let defaultData: DefaultDataDirectory?
     private let log: LogStream
     var options: NodeOptions { self.settings.options }
     var logFile: LogFile? { self.options.output.logFile.map { LogFile(path: $0.path) } }
@@ -31,6 +32,7 @@ struct NodeProcess {
         configuration.bridges = settings.bridges.configurations
         self.configuration = configuration
         self.stopping = stopping
+        self.defaultData = DefaultDataDirectory(settings.options.storage)
         self.log = log
         self.logger = self.configuration.logger
     }
@@ -61,10 +63,11 @@ struct NodeProcess {
         let node: ClusterNode
         do {
             try self.settings.bridges.checkFiles(on: self.configuration.name)
+            try self.defaultData?.create(logger: self.logger)
             node = try await ClusterNode.open(self.configurationWithHTTPAccess())
         } catch {
             await console?.stop()
-            throw error
+            throw self.defaultData?.explained(error) ?? error
         }
         node.certificateFiles.set(
             certificate: nil,
@@ -149,6 +152,7 @@ struct NodeProcess {
     ) async throws {
         var runOptions = ClusterNode.RunOptions()
         runOptions.onServing = {
+            await self.defaultData?.logContents(of: node.broker, logger: self.logger)
             self.printReady(node, console)
             ServiceNotification.sendReady(logger: self.logger)
             watchdog?.watch(node.eventLoops)
@@ -189,6 +193,7 @@ enum NodeError: Error, CustomStringConvertible {
     case noTokens(reason: String)
     case noBridgeFile(reason: String)
     case noHTTPAccess(reason: String)
+    case noDefaultData(reason: String)
     case noListeners
     case sessionsLeft(Int)
     case noConsolePort(reason: String)
@@ -201,6 +206,7 @@ enum NodeError: Error, CustomStringConvertible {
         switch self {
         case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
         case .noTokens(let reason), .noBridgeFile(let reason), .noHTTPAccess(let reason): reason
+        case .noDefaultData(let reason): "\(reason); \(DataLocation.choices)"
         case .sessionsLeft(let count): HandoverRequest.failure(sessions: count)
         case .noListeners:
             """

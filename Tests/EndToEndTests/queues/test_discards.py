@@ -9,6 +9,7 @@ from support.alert_scenarios import SHORT_QUEUE, alerts, leave_session, pair
 from support.bridges import send_numbers
 from support.console import FREE, metrics
 from support.dunlin import Client, until
+from support.failover import wait_for_copies
 from support.members import command
 from support.passwd import passwd
 from support.wire import Raw
@@ -65,12 +66,28 @@ def test_an_anonymous_queue_discarded_when_its_client_logs_in_as_a_user_raises_a
     send_numbers(node, "plant/a", range(5), 1)
     node.terminate()
     passwd(tmp_path / "passwords", "ann", typed="secret\n")
-    node.flags += ["--password-file", str(tmp_path / "passwords")]
+    node.flags += ["--password-file", str(tmp_path / "passwords"), "--anonymous", "private"]
     with Raw(node.start().mqtt) as client:
         client.connect("historian", version=4, flags=0xC0, rest=b"\0\3ann\0\6secret")
     (alert,) = until(lambda: alerts(node), "there is an alert")
     assert "5 messages" in alert["message"] and "different user" in alert["message"]
     assert discarded(node, "user_changed") == 5
+
+
+@pytest.mark.parametrize("is_at_peer", [False, True], ids=["same node", "peer that has no logins yet"])
+def test_a_device_keeps_its_queue_when_its_site_adds_logins(cluster, tmp_path, is_at_peer):
+    secret = {"DUNLIN_CLUSTER_SECRET": "a secret for these tests only"}
+    node = cluster.node(flags=["--data", str(tmp_path / "data"), "--drain-time", "0"], environment=secret)
+    if is_at_peer:
+        wait_for_copies([node, cluster.node(join=[node], flags=["--data", str(tmp_path / "peer")], environment=secret)])
+    leave_session(node, "historian")
+    send_numbers(node, "plant/a", range(5), 1)
+    node.terminate()
+    passwd(tmp_path / "passwords", "ann", typed="secret\n")
+    node.flags += ["--password-file", str(tmp_path / "passwords")]
+    with Raw(node.start().mqtt) as client:
+        client.connect("historian", version=4, flags=0xC0, rest=b"\0\3ann\0\6secret")
+        assert [client.packet()[1][-1:] for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
 
 
 def test_a_stopping_node_logs_and_stores_its_latest_count_of_dropped_messages(cluster, tmp_path):

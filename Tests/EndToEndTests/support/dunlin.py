@@ -127,7 +127,19 @@ class Node:
             arguments += [f"--{listener}-port", str(port)]
         for seed in self.join:
             arguments += ["--join", seed.gossip if isinstance(seed, Node) else seed]
-        return arguments + self.flags
+        return arguments + self._storage_flags() + self.flags
+
+    def _storage_flags(self):
+        """A node keeps everything in memory, unless the test names a data directory or sets XDG_STATE_HOME."""
+        files = [after for flag, after in itertools.pairwise(self.flags) if flag == "--config"]
+        files += [self.environment["DUNLIN_CONFIG"]] if self.environment.get("DUNLIN_CONFIG") else []
+        paths = [path for path in map(pathlib.Path, files) if path.is_file()]
+        is_chosen = (
+            any(str(flag).partition("=")[0] == "--data" for flag in self.flags)
+            or {"DUNLIN_DATA", "XDG_STATE_HOME"} & self.environment.keys()
+            or any(re.search(rb"(?m)^data:", path.read_bytes()) for path in paths)
+        )
+        return [] if is_chosen else ["--data", "off"]
 
     def start(self):
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"

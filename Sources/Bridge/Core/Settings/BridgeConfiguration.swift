@@ -80,8 +80,8 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// How long the remote broker keeps the session, in seconds; 0 for a clean session. Defaults to seven days.
     public var sessionExpirySeconds: Int = 604_800
 
-    /// The size of the queue; nil for 1 GiB, or 64 MiB without a data directory. With 0, nothing is queued while the
-    /// bridge is disconnected.
+    /// The size of the queue; nil for a share of the disk, or 64 MiB without a data directory. With 0, nothing is queued
+    /// while the bridge is disconnected.
     public var queueBytes: Int?
     /// Which messages are dropped when the queue is full. Defaults to `.dropOldest`.
     public var queueFull: QueueFull = .dropOldest

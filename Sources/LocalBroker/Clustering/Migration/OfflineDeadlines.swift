@@ -1,6 +1,6 @@
 /// When an offline client's session expires and when its will is due, by the broker's clock.
 final class OfflineDeadlines: Sendable {
-    /// Nil if the session never expires.
+    /// If the session never expires, this is nil or a nominal time (`SessionMigration.offlineDeadlines`).
     let endsAt: UInt64?
     /// The will whose Will Delay Interval is running.
     let will: StoredWill?
@@ -13,5 +13,9 @@ final class OfflineDeadlines: Sendable {
         self.will = will
         self.willDueAt = willDueAt
         self.storedWill = storedWill
+    }
+
+    func ending(at time: UInt64) -> OfflineDeadlines {
+        OfflineDeadlines(endsAt: time, will: self.will, willDueAt: self.willDueAt, storedWill: self.storedWill)
     }
 }

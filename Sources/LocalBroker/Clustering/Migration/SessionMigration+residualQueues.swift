@@ -23,8 +23,10 @@ extension SessionMigration {
     /// the residual queue in the same write.
     func fold(_ residualQueue: LoadedSession) {
         // A residual queue of another user belongs to a session that has ended.
+        let isInherited: Bool =
+            residualQueue.state.userName == nil && !self.shard.shared.configuration.mixesAnonymousClientsAndUsers
         if let session = self.shard.sessions[residualQueue.clientID],
-            session.state.userName == residualQueue.state.userName
+            isInherited || session.state.userName == residualQueue.state.userName
         {
             var messages: SessionQueue = SessionQueue()
             residualQueue.state.queue.forEachUnfinished { entry, record in

@@ -38,11 +38,21 @@ struct SessionMigration {
     func offlineDeadlines(of session: Session) -> OfflineDeadlines {
         let will: StoredWill? = self.shard.wills.migratingWill(of: session)
         return OfflineDeadlines(
-            endsAt: session.endDue == .distantFuture ? nil : self.time(of: session.endDue),
+            endsAt: self.end(of: session),
             will: will,
             willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue),
             storedWill: will == nil ? nil : exchange(&session.storedWill, with: WillStore.Record())
         )
+    }
+
+    /// A session that never expires gets a nominal end, as if the longest expiry interval were a real one. The
+    /// destination derives from it how long the client has been offline.
+    private func end(of session: Session) -> UInt64? {
+        guard session.endDue == .distantFuture else { return self.time(of: session.endDue) }
+        guard session.state.expirySeconds == .max, session.disconnectedAt != 0 else { return nil }
+        let now: UInt64 = self.shard.nowMilliseconds
+        let absence: UInt64 = self.shard.shared.abandoned.outages.elapsed(since: session.disconnectedAt, now: now)
+        return max(now, now + UInt64(UInt32.max) * 1_000 - absence)
     }
 
     /// Converts a deadline of the event loop's clock to the broker's clock (`nowMilliseconds`), rounding up.
@@ -74,7 +84,8 @@ struct SessionMigration {
         }
         session.connection = nil
         session.disconnects += 1
-        let expiry: UInt64 = (UInt64(session.state.expirySeconds) + postponedSeconds) * 1_000
+        let expires: Bool = session.state.expirySeconds != .max
+        let expiry: UInt64 = (UInt64(session.state.expirySeconds) + (expires ? postponedSeconds : 0)) * 1_000
         let left: UInt64 =
             deadlines.endsAt.map { min(max($0, self.shard.nowMilliseconds) - self.shard.nowMilliseconds, expiry) }
             ?? expiry
@@ -87,7 +98,7 @@ struct SessionMigration {
         self.restoreWill(of: deadlines, in: session)
         self.shard.shrinkQueue(of: session)
         self.shard.setOfflineInGroups(session, true)
-        if let endsAt = deadlines.endsAt { session.endDue = self.shard.due(at: endsAt) }
+        if expires, let endsAt = deadlines.endsAt { session.endDue = self.shard.due(at: endsAt) }
         self.shard.scheduleTimer(of: session)
     }
 }

@@ -11,6 +11,8 @@ public enum SessionEnding: Hashable, Sendable, CustomStringConvertible {
     case cleanStart
     /// The session was deleted, as by `Broker.deleteSession(_:)`.
     case deleted
+    /// The client had been offline for more than 30 days, and another client needed the room.
+    case abandoned
 
     /// A short description for logs.
     public var description: String {
@@ -19,6 +21,7 @@ public enum SessionEnding: Hashable, Sendable, CustomStringConvertible {
         case .expired: "expired"
         case .cleanStart: "replaced by a clean start"
         case .deleted: "deleted by the application"
+        case .abandoned: "abandoned, and ended to make room"
         }
     }
 }

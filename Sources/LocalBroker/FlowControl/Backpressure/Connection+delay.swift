@@ -28,7 +28,7 @@ extension Connection {
             && !self.isEnding
     }
 
-    /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
+    /// Returns whether a new QoS 1 or 2 message is to be routed as usual. Otherwise this call has dealt with it.
     @inline(__always)
     func admits(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
         // The message stays unacknowledged, so the client sends it again on its next connection.
@@ -48,6 +48,7 @@ extension Connection {
         if mayBeDuplicate, self.delayed?.packetIDs.contains(packet.packetID) == true { return false }
         guard let refusal = self.delayed?.topics[StableHash.hash(message.topic)] ?? self.refusal(of: message, packet)
         else { return true }
+        if self.routesWithoutStorage(message, packet, despite: refusal) { return false }
         self.delivery.note(refusal, of: message)
         let hasRoom: Bool = self.delayed?.hasRoom(isMemoryShort: self.shard.limits.memoryLevel > 0) ?? true
         guard self.waits(for: refusal), hasRoom || self.version != .v5 else {
@@ -68,6 +69,21 @@ extension Connection {
         // every reconnect would then queue another copy.
         guard packet.isRepeated, let refusal = self.delivery.writeRefusal else { return nil }
         return self.delivery.needsDiskSpace(message) ? refusal : nil
+    }
+
+    /// Routes a message that does not fit on the disk, if it need not be stored. Returns whether it did.
+    private func routesWithoutStorage(
+        _ message: MessageView,
+        _ packet: PublishedPacket,
+        despite refusal: Delivery.Refusal
+    ) -> Bool {
+        guard refusal == .storage, let session, self.delayed?.topics[StableHash.hash(message.topic)] == nil,
+            !packet.isRepeated || self.delivery.writeRefusal == nil, self.delivery.queueRefusal(of: message) == nil,
+            let unstored = UnstoredDelivery(message, on: self.shard)
+        else { return false }
+        self.delayed?.lastProgress = self.shard.now
+        unstored.perform(bytes: message.payload.count) { self.routeAtLeastOnce(message, packet, session, $0) }
+        return true
     }
 
     private func waits(for refusal: Delivery.Refusal) -> Bool {
@@ -167,6 +183,7 @@ extension Connection {
         guard unrouted.hasRecord else { return self.delay(unrouted) }
         unrouted.withMessage { (message: MessageView) -> Void in
             if let refusal = self.delayed?.topics[unrouted.topicHash] ?? self.refusal(of: message, packet) {
+                if self.routesWithoutStorage(message, packet, despite: refusal) { return }
                 return self.waits(for: refusal) ? self.delay(unrouted) : self.refuse(packet, because: refusal)
             }
             self.delayed?.lastProgress = self.shard.now

@@ -23,7 +23,7 @@ extension Delivery {
     }
 
     @inline(never)
-    private func queueRefusal(of message: MessageView) -> Refusal? {
+    func queueRefusal(of message: MessageView) -> Refusal? {
         guard
             self.pressure.has(.full, for: message)
                 || self.pressure.has(.fullOfflineMember, for: message) && self.matchesOfflineGroup(message)
@@ -37,8 +37,11 @@ extension Delivery {
         return self.shared.storage?.hasFailedWrite == true ? .storage : nil
     }
 
-    /// Counts and logs a refusal. Call it once per message.
+    /// Counts and logs a refusal, or asks for the room that is lacking. Call it once per message.
     func note(_ refusal: Refusal, of message: MessageView) {
+        if refusal == .storage, self.shared.storage?.space?.isFull == true {
+            self.shared.abandoned.request(bytes: message.payload.count, now: self.shard.nowMilliseconds)
+        }
         guard refusal == .queueFull else { return }
         self.shard.note(.queueRejected, ["topic": "\(String(decoding: message.topic, as: UTF8.self).logged)"])
     }

@@ -3,7 +3,7 @@ import NIOCore
 /// Divides a data volume among the stored queues.
 ///
 /// A queue may grow while it is smaller than the space that is still free, less a reserve. Each queue that fills up
-/// thus leaves room for the others and for its own migration, and nothing has to be evicted.
+/// thus leaves room for the others and for its own migration. `AbandonedSessions` frees more when a share is used up.
 ///
 /// The type does no I/O and reads no clock. All sizes are in bytes.
 struct QueueSpace: Sendable {
@@ -37,6 +37,11 @@ struct QueueSpace: Sendable {
     private var totalUse: Extremes = Extremes(period: .minutes(10))
     private var database: (size: Int, used: Int) = (0, 0)
     private var replicaUse: Int = 0
+    /// Whether the volume has less room than the shares alone would ever leave, because another program has filled it.
+    ///
+    /// The shares then shrink to nothing, and must not drop messages that a publisher or a peer can still keep. Queues
+    /// take what is left instead, and further messages stay unacknowledged (`SpaceGuard`).
+    private(set) var isCrowdedOut: Bool = false
 
     /// The free space plus the space of this node's database and replicas. The recent maximum is used, so that queue
     /// limits do not shrink if another program fills the disk temporarily. Publishers then wait, instead of having
@@ -47,8 +52,18 @@ struct QueueSpace: Sendable {
     /// a delay, because a queue that has just migrated is in both the database and a replica.
     private var used: Int { max(self.database.used, self.totalUse.lowest) }
 
-    /// - Parameter hasObsoleteQueues: `used` includes queues that have migrated or ended, and are being deleted.
-    mutating func onDatabase(size: Int, used: Int, free: Int, hasObsoleteQueues: Bool = false, now: NIODeadline) {
+    /// - Parameters:
+    ///   - reserve: see `DiskSpace.reserve`.
+    ///   - hasObsoleteQueues: `used` includes queues that have migrated or ended, and are being deleted.
+    mutating func onDatabase(
+        size: Int,
+        used: Int,
+        free: Int,
+        reserve: Int = 0,
+        hasObsoleteQueues: Bool = false,
+        now: NIODeadline
+    ) {
+        self.isCrowdedOut = free + size - used < max((free + size) / 20, reserve / 2)
         self.database = (size, hasObsoleteQueues ? min(used, self.database.used) : used)
         self.note(capacity: free + size, now: now)
     }

@@ -41,15 +41,15 @@ extension Shard {
         return isAllowed
     }
 
-    /// Above the session limit, makes a new session end with its connection instead of being persistent. This breaks no
-    /// guarantee, whereas ending another client's session would.
+    /// Above the session limit, ends an abandoned session. If there is none, makes the new session end with its
+    /// connection instead of being persistent.
     ///
     /// If memory is short below that limit, refuses the client instead, because the shortage may be over when it retries.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
         guard !connection.isBridgeLink, request.expirySeconds > 0 else { return }
         // The count already includes the new session.
         let sessions: LimitUsage = self.shared.sessionUsage(configuredLimit: self.configuration.maximumSessions)
-        if sessions.used > sessions.limit {
+        if sessions.used > sessions.limit, !self.shared.abandoned.requestSession(now: self.nowMilliseconds) {
             request.expirySeconds = 0
             connection.connect.grantedSessionExpiry = 0
             self.note(.sessions, connection.metadata)

@@ -35,7 +35,7 @@ extension Shard {
         return max(self.diskBytesMax(of: session, isConnected: true), self.configuration.maximumQueuedBytes)
     }
 
-    private func diskBytesMax(of session: Session, isConnected: Bool) -> Int {
+    func diskBytesMax(of session: Session, isConnected: Bool) -> Int {
         // A promoted replica has no disk limit, because its sessions are about to migrate.
         guard let bytes: Int = self.shared.storage?.space?.queueBytesMax(isConnected: isConnected) else { return .max }
         return max(Self.shortQueueBytes, bytes - session.state.queue.waitingCount * QueueSpace.rowBytes)
@@ -60,6 +60,26 @@ extension Shard {
         let takesMemory: Bool = session.state.queue.tail.count == 0 && !self.followsDisk(session)
         return count < self.countMax(of: session)
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
+    }
+
+    /// Whether a client's full queue takes a QoS 1 or 2 message anyway: see `mayExceedDiskShare`.
+    @inline(never)
+    func findsRoom(for size: Int, in session: Session) -> Bool {
+        let (count, bytes): (Int, Int) = session.countedQueue
+        guard self.followsDisk(session), count < self.countMax(of: session) else { return false }
+        return self.mayExceedDiskShare(
+            by: bytes + size - self.bytesMax(of: session),
+            disconnectedAt: session.connection == nil ? session.disconnectedAt : nil
+        )
+    }
+
+    /// Whether a queue may exceed its share of the disk, because abandoned sessions will make room, or because the
+    /// share is not what limits it (`QueueSpace.isCrowdedOut`).
+    func mayExceedDiskShare(by bytes: Int, disconnectedAt: UInt64?) -> Bool {
+        guard let space: SpaceGuard = self.shared.storage?.space else { return false }
+        // A share can grow by more than the space that is freed.
+        return space.isCrowdedOut
+            || self.shared.abandoned.request(bytes: bytes / 2, disconnectedAt: disconnectedAt, now: self.nowMilliseconds)
     }
 
     /// Discards the expired messages of a full queue.
@@ -115,7 +135,6 @@ extension Shard {
         {
             return true
         }
-        self.statistics.droppedQueueFull += 1
         self.noteDroppedFromQueue(of: session)
         return false
     }
@@ -137,14 +156,14 @@ extension Shard {
             guard session.state.queue.dropOldestWaiting() else { return }
             let freed: Int = before - session.state.queue.byteCount
             session.displacement = (max(0, session.displacement.count - 1), max(0, session.displacement.bytes - freed))
-            self.statistics.droppedQueueFull += 1
             self.storeChanges(of: session)
             self.noteDroppedFromQueue(of: session)
         }
         session.displacement = (0, 0)
     }
 
-    private func noteDroppedFromQueue(of session: Session) {
+    func noteDroppedFromQueue(of session: Session) {
+        self.statistics.droppedQueueFull += 1
         self.noteDropped(of: session, .queueFull)
         session.connection?.traffic.droppedMessages += 1
     }

@@ -228,8 +228,13 @@ extension Connection {
     }
 
     @inline(__always)
-    func routeAtLeastOnce(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
-        let outcome: Delivery.Outcome = self.delivery.publish(message, from: self, publisher: session)
+    func routeAtLeastOnce(
+        _ message: MessageView,
+        _ packet: PublishedPacket,
+        _ session: Session,
+        _ context: PublishContext = PublishContext()
+    ) {
+        let outcome: Delivery.Outcome = self.delivery.publish(message, from: self, publisher: session, context)
         if outcome.isTaken {
             self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
         } else {

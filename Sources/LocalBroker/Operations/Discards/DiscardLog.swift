@@ -57,6 +57,16 @@ package final class DiscardLog: Sendable {
         if reason.isLoss { self.state.withLock { $0.onLoss }?() }
     }
 
+    /// Records the end of an abandoned session, which is a loss even if its queue is empty. The entry counts sessions.
+    func onAbandoned(_ clientID: String, _ logger: Logger) {
+        guard self.state.withLock({ $0.losses.add(1, for: clientID, .sessionAbandoned) }) else { return }
+        logger.warning(
+            "ended a session to make room: its client had been offline for more than 30 days",
+            metadata: ["client": "\(clientID.logged)"]
+        )
+        self.state.withLock { $0.onLoss }?()
+    }
+
     func logSummary(_ logger: Logger) {
         let entries: [DiscardTally.Entry] = self.state.withLock { state in
             // Let the next discard set a new timer, because the pending timer may belong to a promoted replica that is

@@ -11,6 +11,7 @@ package enum DiscardReason: String, CaseIterable, Sendable {
     case cleanStart = "clean_start"
     case groupEnded = "group_ended"
     case deleted
+    case sessionAbandoned = "session_abandoned"
 
     /// Whether the discard was unintended, and therefore raises an alert.
     package var isLoss: Bool { self == .queueFull || self == .tooLarge || self == .userChanged }
@@ -26,6 +27,7 @@ package enum DiscardReason: String, CaseIterable, Sendable {
         case .cleanStart: "the client started a new session"
         case .groupEnded: "their share group has no members left"
         case .deleted: "an operator or the application deleted them"
+        case .sessionAbandoned: "the session was abandoned, and ended to make room"
         }
     }
 
@@ -34,6 +36,7 @@ package enum DiscardReason: String, CaseIterable, Sendable {
         case .disconnected, .expired: self = .sessionExpired
         case .cleanStart: self = .cleanStart
         case .deleted: self = .deleted
+        case .abandoned: self = .sessionAbandoned
         }
     }
 }

@@ -113,6 +113,7 @@ extension Broker {
                 return HybridTimestamp(milliseconds: max(self.shared.wallClock(), elapsed) - elapsed).rawValue
             },
             hasDisk: self.shared.storage?.space != nil,
+            mixesAnonymousClientsAndUsers: self.shared.configuration.mixesAnonymousClientsAndUsers,
             bridges: self.shared.bridges,
             access: OfflineAccess(self.shared.access, isPromoted: true, lastContact: lastContact),
             host: self.shared.mailboxes[Shard.linkShard]
@@ -142,6 +143,8 @@ struct PromotionSettings: Sendable {
     var lastContactStamp: UInt64?
     /// The replica is in a data directory.
     var hasDisk: Bool = false
+    /// The host's value of this property of `BrokerConfiguration`.
+    var mixesAnonymousClientsAndUsers: Bool = false
     /// The host broker's bridge registry, which is shared so that reloads also apply to the promoted replica.
     var bridges: BridgeRegistry?
     /// Checks the permissions of offline sessions. Nil if the host broker has no users.

@@ -14,6 +14,17 @@ extension BrokerConfiguration {
         return self.listeners.contains { self.admitsLocalUsers($0) }
     }
 
+    /// Whether some clients log in while others may connect anonymously.
+    var mixesAnonymousClientsAndUsers: Bool {
+        if let promotion = self.promotion { return promotion.mixesAnonymousClientsAndUsers }
+        let hasLogins: Bool = self.listeners.contains {
+            self.access.checksCredentials(with: $0.passwordFile) || $0.tls.map { $0.clientCertificates != .none } == true
+        }
+        // An authenticator may admit anonymous clients whatever the listener allows.
+        return self.access.authenticator != nil
+            || hasLogins && self.listeners.contains { $0.anonymous ?? .nobody != .nobody }
+    }
+
     fileprivate var isExplicitlyOpen: Bool {
         self.listeners.contains { $0.anonymous != nil && self.admitsLocalUsers($0) }
     }

@@ -78,8 +78,8 @@ public struct BrokerConfiguration: Sendable {
     public var isSparkplugAware: Bool = false
     /// Whether messages and wills are refused if their topic has a control character or a Unicode noncharacter.
     ///
-    /// Some subscribers disconnect when they receive such a topic. The default is `false`, which only logs a warning.
-    public var hasStrictTopics: Bool = false
+    /// Some subscribers disconnect when they receive such a topic. Defaults to `true`; `false` only logs a warning.
+    public var hasStrictTopics: Bool = true
     /// Expiry intervals for messages that have none. The first rule that matches a topic applies. Defaults to none.
     ///
     /// The interval starts when the message or will is published. The deletion of a retained message gets no expiry.

@@ -32,6 +32,8 @@ final class BrokerShared: Sendable {
     let reconciliation: ReconciliationState = ReconciliationState()
     let absence = AbsenceState()
     let downtime = DowntimeState()
+    let abandoned: AbandonedSessions
+    let connectedSubscribers: ConnectedSubscribers = ConnectedSubscribers()
     let wills: WillRegistry = WillRegistry()
     /// The first shard's `MessageID.stream`. The other shards use the numbers that follow it.
     let firstStream: UInt64
@@ -127,6 +129,7 @@ final class BrokerShared: Sendable {
         self.configuration = configuration
         self.current = Mutex(configuration)
         self.clock = clock
+        self.abandoned = AbandonedSessions(now: clock.startMilliseconds)
         self.wallClock = wallClock
         self.boot = boot
         self.bridges = configuration.promotion?.bridges ?? BridgeRegistry(configuration.bridgePolicies)

@@ -62,8 +62,13 @@ extension Broker {
     ///
     /// - Returns: nil if the broker has been stopped.
     func query<Response: Sendable>(_ shard: Int, _ body: @escaping @Sendable (Shard) -> Response) async -> Response? {
-        await self.shared.requests.request { respond in
-            self.shared.mailboxes[shard].post(.command { respond(body($0)) })
-        }
+        await self.shared.query(shard, body)
+    }
+}
+
+extension BrokerShared {
+    /// See `Broker.query`.
+    func query<Response: Sendable>(_ shard: Int, _ body: @escaping @Sendable (Shard) -> Response) async -> Response? {
+        await self.requests.request { respond in self.mailboxes[shard].post(.command { respond(body($0)) }) }
     }
 }

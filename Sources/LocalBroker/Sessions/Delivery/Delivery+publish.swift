@@ -104,7 +104,7 @@ extension Delivery {
 
     @inline(__always)
     private func deliverMatches(_ message: MessageView, _ context: inout PublishContext) {
-        if self.matches.runCount == 1, !context.isFromLaggingPeer {
+        if self.matches.runCount == 1, !context.isFromLaggingPeer, !context.hasOmissions {
             self.deliverRun(message, &context)
         } else {
             // Each subscriber gets one copy, even if several of its filters match. [MQTT-3.3.4-2]
@@ -135,14 +135,16 @@ extension Delivery {
         self.beginJoining()
         let isOnly = self.matches.runCount == 1
         // A session is listed in `LaggingPeers` before any route refers to its slot, so this covers all matches.
-        let refusing: Set<SubscriberID>? = context.isFromLaggingPeer ? self.sessions(refusing: context.node) : nil
+        let refusing: Set<SubscriberID>? =
+            context.isFromLaggingPeer
+            ? self.sessions(refusing: context.node) : context.hasOmissions ? self.omitted : nil
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
+                if refusing?.contains(route.subscriber) == true { continue }
                 guard route.subscriber.isSession else {
                     self.deliverToPeerOrGroup(message, by: route, collects: true, &context)
                     continue
                 }
-                if refusing?.contains(route.subscriber) == true { continue }
                 let receiver = CrossShardBuffer.Receiver(route, message: message)
                 guard let session: Session = self.dispatch(message, by: route, to: receiver, &context) else { continue }
                 if isOnly {

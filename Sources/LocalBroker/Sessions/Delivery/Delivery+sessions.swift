@@ -199,7 +199,9 @@ extension Delivery {
             guard queue.makeRoom(for: message) else { return }
         } else if !self.shard.hasRoom(for: size, in: session), !self.shard.discardExpired(for: size, in: session) {
             if qos != .atMostOnce { self.shard.pressure.watch(session, receiving: message) }
-            let mayExceed: Bool = qos != .atMostOnce && self.shard.pressure.allowsExcess(in: session)
+            let mayExceed: Bool =
+                qos != .atMostOnce
+                && (self.shard.findsRoom(for: size, in: session) || self.shard.pressure.allowsExcess(in: session))
             guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }
         }
         if share != 0, qos != .atMostOnce, let cutover: MigrationCutover = session.cutover, cutover.side == .arriving {

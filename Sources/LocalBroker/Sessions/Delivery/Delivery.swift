@@ -59,6 +59,8 @@ final class Delivery {
 
     @exclusivity(unchecked) var matches = RouteMatches()
     var receivers: [CrossShardBuffer.Receiver] = []
+    /// See `UnstoredDelivery`. Valid only with `PublishContext.hasOmissions`.
+    var omitted: Set<SubscriberID> = []
     /// The further subscription identifiers of the receivers, as linked lists that start at
     /// `CrossShardBuffer.Receiver.furtherIdentifiers`.
     var joinedIdentifiers: [(identifier: UInt32, next: UInt32)] = []

@@ -23,6 +23,8 @@ struct PublishContext {
     /// The publisher's node was unreachable during a migration, so some sessions refuse its messages for now
     /// (`LaggingPeers`).
     var isFromLaggingPeer: Bool = false
+    /// The routes in `Delivery.omitted` do not get the message.
+    var hasOmissions: Bool = false
     /// The message's number in the fan-out queue; 0 if it did not wait there.
     var fanOut: UInt64 = 0
     /// The publisher's session. Its subscriptions with No Local do not match. [MQTT-3.8.3-3]

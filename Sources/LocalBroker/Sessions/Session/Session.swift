@@ -193,6 +193,9 @@ final class Session {
     var jobsInTransit: [() -> Void]?
     /// When the client connected or disconnected, in milliseconds since the Unix epoch.
     var since: UInt64 = 0
+    /// When the client disconnected, by the broker's clock, which a change of the date does not affect; 0 while it is
+    /// connected.
+    var disconnectedAt: UInt64 = 0
     /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
     var replaySerial: UInt64 = 0
     @OnDemand var occasional: Occasional

@@ -142,7 +142,11 @@ extension Shard {
         isKnown: Bool? = nil,
         _ onTaken: (@Sendable () -> Void)?
     ) {
-        session.state.expirySeconds = request.expirySeconds
+        if exchange(&session.state.expirySeconds, with: request.expirySeconds) != request.expirySeconds {
+            // The deadlines apply again if the client disconnects before CONNACK, and must fit the new interval.
+            let end: UInt64 = self.nowMilliseconds + UInt64(request.expirySeconds) * 1_000
+            session.state.offlineDeadlines = session.state.offlineDeadlines?.ending(at: end)
+        }
         session.state.userName = request.userName.map { UserName($0) }
         // A new session needs retransmitted messages only if it may replace an old session that could not be found.
         // That case requires replication and a CONNECT without Clean Start.
@@ -181,6 +185,7 @@ extension Shard {
                 session.connection = connection
                 session.delayedWill = nil
                 self.setOfflineInGroups(session, false)
+                self.shared.connectedSubscribers.onConnected(session)
                 connection.onSession(session, isPresent: isPresent)
             }
         }
@@ -279,7 +284,7 @@ extension Shard {
             }
             self.publishWill(ofEnding: session)
         }
-        if !ends, session.endDue < .distantFuture || session.delayedWill != nil {
+        if !ends, session.disconnectedAt != 0 || session.endDue < .distantFuture || session.delayedWill != nil {
             if !staysPostponed { session.willDue = min(session.willDue, session.heldWillDue) }
             session.state.offlineDeadlines = self.migration.offlineDeadlines(of: session)
         }
@@ -298,9 +303,12 @@ extension Shard {
         if request.discards { return .cleanStart }
         if self.shared.configuration.promotion?.access?.isDeleted(session.state.userName) == true { return .deleted }
         if !request.isTransfer, session.hasExpired(at: self.now) { return .sessionExpired }
-        // A user must not inherit the session of an anonymous client with the same client ID.
         guard session.state.userName != request.userName else { return nil }
-        return session.state.expirySeconds == 0 ? .sessionExpired : .userChanged
+        if session.state.expirySeconds == 0 { return .sessionExpired }
+        // A device keeps its session when its site adds logins. But if anonymous clients are admitted alongside users,
+        // one of them could have prepared the session for that user.
+        return session.state.userName == nil && !self.shared.configuration.mixesAnonymousClientsAndUsers
+            ? nil : .userChanged
     }
 
     /// Retargets or removes the session's routes, and replies once no message can arrive by the old ones.

@@ -10,6 +10,7 @@ extension Shard {
     ///
     /// - Parameter disconnectedAt: by the broker's clock; 0 while the client is connected.
     func storeSession(_ session: Session, disconnectedAt: UInt64) {
+        session.disconnectedAt = disconnectedAt
         guard self.shared.storage != nil else { return }
         guard session.state.expirySeconds > 0 || session.state.queue.tail.count > 0 || session.state.provisional != nil
         else {
@@ -120,6 +121,7 @@ extension Shard {
         session.state = loaded.state
         session.origin = loaded.wasConnected ? .loadedConnected : .loadedOffline
         session.lacksEarlier(self.shared)
+        session.disconnectedAt = loaded.disconnectedAt
         session.since = self.wallTime(ago: self.nowMilliseconds - min(loaded.disconnectedAt, self.nowMilliseconds))
         session.wasSubscribed = !loaded.state.subscriptions.isEmpty
         session.state.isOfflineInGroups = true

@@ -40,6 +40,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case bridgeDeadLetters = "bridge_dead_letters"
         case bridgeDropped = "bridge_dropped"
         case messagesDropped = "messages_dropped"
+        case sessionEnded = "session_ended"
         case queueRejecting = "queue_rejecting"
         case queueFilling = "queue_filling"
         case jobsWithheld = "jobs_withheld"
@@ -48,7 +49,9 @@ package struct Alert: Codable, Equatable, Sendable {
         case checkFailed = "check_failed"
 
         /// Whether the alert reports lost or corrupt data, and so lasts until an operator dismisses it.
-        var isLoss: Bool { [.storageCorrupt, .linkDropped, .bridgeDropped, .messagesDropped].contains(self) }
+        var isLoss: Bool {
+            [.storageCorrupt, .linkDropped, .bridgeDropped, .messagesDropped, .sessionEnded].contains(self)
+        }
 
         /// Whether the condition occurs briefly during ordinary starts and reconnections.
         var isOftenBrief: Bool {

@@ -30,11 +30,9 @@ package struct LossRecords: Codable, Equatable, Sendable {
     mutating func add(_ loss: DiscardTally.Entry, at time: String) {
         let levels: [Substring] = loss.clientID.split(separator: "/", maxSplits: 2, omittingEmptySubsequences: false)
         let isBridge: Bool = levels.count > 1 && levels[0] == "$bridge" && !levels[1].isEmpty
-        self.update(
-            isBridge ? .bridgeDropped : .messagesDropped,
-            isBridge ? String(levels[1]) : loss.clientID,
-            at: time
-        ) {
+        let kind: Alert.Kind =
+            isBridge ? .bridgeDropped : loss.reason == .sessionAbandoned ? .sessionEnded : .messagesDropped
+        self.update(kind, isBridge ? String(levels[1]) : loss.clientID, at: time) {
             $0.counts[loss.reason.rawValue, default: 0] &+= UInt64(loss.count)
         }
     }
@@ -59,7 +57,7 @@ package struct LossRecords: Codable, Equatable, Sendable {
     ) {
         let same: [Int] = self.records.indices.filter { self.records[$0].kind == kind.rawValue }
         var subject: String = Alert.shortened(subject)
-        if kind == .messagesDropped, same.count >= DiscardTally.clientsMax,
+        if kind == .messagesDropped || kind == .sessionEnded, same.count >= DiscardTally.clientsMax,
             !same.contains(where: { self.records[$0].subject == subject })
         {
             subject = ""
@@ -82,7 +80,7 @@ package struct LossRecords: Codable, Equatable, Sendable {
             }
             var alert = Alert(
                 kind,
-                kind == .storageCorrupt ? .warning : .critical,
+                kind == .storageCorrupt || kind == .sessionEnded ? .warning : .critical,
                 node: node,
                 subject: record.subject,
                 "Node \(node) \(text.event).",
@@ -103,6 +101,14 @@ package struct LossRecords: Codable, Equatable, Sendable {
             return (
                 "dropped \(Alert.messages(total)) with QoS 1 or 2 for \(client): \(explanation)",
                 reasons.map(Self.advice).joined(separator: " ")
+            )
+        case .sessionEnded:
+            let sessions: String =
+                record.subject.isEmpty
+                ? "\(total) more \(total == 1 ? "session" : "sessions")" : "the session of client \(record.subject.logged)"
+            return (
+                "ended \(sessions) to make room, after more than 30 days offline",
+                "If such clients are expected to return, add disk space or memory. Otherwise give them a session expiry."
             )
         case .linkDropped:
             return (

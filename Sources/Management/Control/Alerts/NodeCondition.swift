@@ -177,7 +177,7 @@ struct NodeCondition: Sendable {
                 .warning,
                 "",
                 "Node \(self.name) has no data directory, unlike other nodes, so a crash loses the sessions of its clients.",
-                "Restart it with --data."
+                "Restart it without --data off, or with --data DIR if its release is older than 0.8.0."
             )
         }
         for folder in self.retiredFolders {

@@ -30,7 +30,7 @@ struct DirectorySurvey: Sendable {
                 report(name, "runs without --users, so it ignores users and roles")
             }
             if !summary.support.hasStorage {
-                report(name, "runs without --data, so it cannot store the user directory")
+                report(name, "has no data directory, so it cannot store the user directory")
             }
             if !summary.support.isSecured { report(name, "has no authenticated links to replicate its users") }
             if summary.isStorageFailing { report(name, "cannot store user directory changes; check its disk") }

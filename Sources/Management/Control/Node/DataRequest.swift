@@ -34,7 +34,7 @@ extension DataRequest.Response {
     /// Returns the node's data directory, after checking that this process sees the same directory at that path.
     package func found() throws(ControlFailure) -> String {
         guard let directory = self.directory else {
-            throw ControlFailure("\(self.node) has no data directory: it was started without --data")
+            throw ControlFailure("\(self.node) has no data directory: it was started with --data off")
         }
         guard let place = self.place, place == Self.place(of: directory) else {
             throw ControlFailure(

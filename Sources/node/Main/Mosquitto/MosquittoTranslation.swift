@@ -210,7 +210,7 @@ struct MosquittoTranslation {
         let (persistence, location) = (self.broker["persistence"], self.broker["persistence_location"])
         guard persistence?.isOn == true else {
             for line in [persistence, location] {
-                self.node.note(line, "not needed: persistence is off unless data is set")
+                self.node.note(line, "Dunlin stores its data by default; set data to off to keep it only in memory")
             }
             return
         }
@@ -251,7 +251,6 @@ struct MosquittoTranslation {
         } else {
             self.node.note(broker["max_keepalive"], "without max-keep-alive there is no limit")
         }
-        self.node.set("strict-topics", "true", because: "mosquitto refuses topics with control characters")
         self.node.note(broker["per_listener_settings"], "not needed: each listener can have its own access settings")
     }
 

@@ -46,7 +46,8 @@ struct NodeOptions: ParsableArguments {
             self.portConflicts, self.access.conflicts(given: given, hasACLFiles: self.hasACLFiles),
             self.anonymousConflicts, self.mqtt.conflicts,
             self.limits.conflicts(given: given), self.storage.conflicts(given: given),
-            self.replicas.conflicts(given: given), self.consoleConflicts, self.directoryConflicts,
+            self.replicas.conflicts(given: given, hasData: self.storage.directory != nil),
+            self.consoleConflicts, self.directoryConflicts,
         ].flatMap(\.self)
     }
 
@@ -54,7 +55,7 @@ struct NodeOptions: ParsableArguments {
     private var directoryConflicts: [String] {
         guard self.access.users else { return [] }
         var conflicts: [String] = []
-        if self.storage.data == nil { conflicts.append("users needs data, the directory in which users are stored") }
+        if self.storage.data == .off { conflicts.append("users needs a data directory, but data is off") }
         if self.addresses.gossipPort != .off, self.addresses.linkPort == .off {
             conflicts.append("users needs cluster links: set link-port, or set gossip-port to off for a single node")
         }
@@ -93,7 +94,9 @@ struct NodeOptions: ParsableArguments {
         effectiveDefaults["console-bind"] = self.consoleHost
         effectiveDefaults["console-anonymous"] = self.consoleAnonymous.rawValue
         let hasLinks: Bool = self.addresses.gossipPort != .off && self.addresses.linkPort != .off
-        effectiveDefaults["replicas"] = hasLinks && (self.storage.data != nil || !self.cluster.join.isEmpty) ? "1" : "0"
+        let replicates: Bool = self.storage.directory != nil || !self.cluster.join.isEmpty
+        effectiveDefaults["replicas"] = hasLinks && replicates ? "1" : "0"
+        effectiveDefaults["data"] = self.storage.directory
         return effectiveDefaults
     }
 }

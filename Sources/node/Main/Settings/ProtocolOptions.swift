@@ -40,7 +40,7 @@ struct ProtocolOptions: OptionsWithTraits {
     var sparkplugAware: Bool = false
 
     @Flag(inversion: .prefixedNo, help: "Refuse messages and wills whose topic has a control character.")
-    var strictTopics: Bool = false
+    var strictTopics: Bool = true
 
     @Option(
         help: ArgumentHelp(

@@ -13,7 +13,7 @@ struct ReplicaOptions: OptionsWithTraits {
 
     @Option(
         help: ArgumentHelp(
-            "Number of nodes that replicate this node's sessions, 0 to 3. (default: 1 with --data or --join, otherwise 0)",
+            "Number of nodes that replicate this node's sessions, 0 to 3. (default: 1, or 0 with --data off and no --join)",
             valueName: "count"
         ),
         transform: Number.count(0...3)
@@ -83,10 +83,10 @@ struct ReplicaOptions: OptionsWithTraits {
     /// Settings that have no effect.
     ///
     /// - Parameter given: the settings that have a value from any source.
-    func conflicts(given: Set<String>) -> [String] {
-        guard given.isDisjoint(with: ["replicas", "data", "join"]) else { return [] }
+    func conflicts(given: Set<String>, hasData: Bool) -> [String] {
+        guard !hasData, given.isDisjoint(with: ["replicas", "join"]) else { return [] }
         return ["without-replica", "zone"].filter(given.contains).map {
-            "\($0) has no effect without replication: set replicas or data too"
+            "\($0) has no effect without replication: set replicas, or remove data: off"
         }
     }
 }

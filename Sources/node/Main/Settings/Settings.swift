@@ -1,4 +1,5 @@
 import ArgumentParser
+import Dunlin
 import DunlinControl
 import Support
 
@@ -58,6 +59,10 @@ struct Settings {
         }
         self.options = try NodeOptions.parse(merged)
         self.options.listed = list?.listeners ?? []
+        self.options.storage.defaultDirectory = DataLocation.defaultPath(
+            node: self.options.cluster.name ?? ClusterNode.defaultName(bind: self.options.addresses.bind?.host),
+            environment: environment
+        )
         self.options.limits.givenKeys = Array(winners.keys)
         self.listenerItems = list?.rows ?? []
         self.warnings += self.options.originWarnings

@@ -9,11 +9,11 @@ struct StorageOptions: OptionsWithTraits {
 
     @Option(
         help: ArgumentHelp(
-            "Directory for persistent sessions and retained messages; created if missing. (default: memory only)",
+            "Directory for persistent sessions and retained messages, or off to keep them only in memory. (default: $XDG_STATE_HOME/dunlin/NAME)",
             valueName: "dir"
         )
     )
-    var data: FilePath?
+    var data: DataLocation?
 
     @Option(
         help: ArgumentHelp(
@@ -53,8 +53,14 @@ struct StorageOptions: OptionsWithTraits {
     )
     var refusalDelay: Int = BrokerConfiguration.standard.refusalDelaySeconds
 
+    /// The directory to use if `data` is not set. It follows from the environment and the node's name.
+    var defaultDirectory: String?
+
+    /// The effective data directory; nil if there is none.
+    var directory: String? { self.data == nil ? self.defaultDirectory : self.data?.path }
+
     func apply(to configuration: inout BrokerConfiguration) {
-        configuration.storage = self.data.map { .directory($0.path) } ?? .none
+        configuration.storage = self.directory.map { .directory($0) } ?? .none
         configuration.storageSync = self.sync.policy
         configuration.writeDelayMilliseconds = self.writeDelay
         configuration.queueMemoryBytes = self.queueMemory
@@ -65,9 +71,10 @@ struct StorageOptions: OptionsWithTraits {
     ///
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
-        guard self.data == nil else { return [] }
+        guard self.directory == nil else { return [] }
+        guard self.data == .off else { return ["this user has no home directory for the data: \(DataLocation.choices)"] }
         return ["sync", "write-delay", "queue-memory", "refusal-delay"].filter(given.contains).map {
-            "\($0) has no effect without a data directory: set data too"
+            "\($0) has no effect without a data directory, but data is off: remove one of the two settings"
         }
     }
 }

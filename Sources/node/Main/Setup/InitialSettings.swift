@@ -46,10 +46,6 @@ struct InitialSettings: EditableSettings {
                 "No MQTT 5 topic aliases, because Paho Java reuses those of its previous connection.",
                 [("topic-alias-maximum", ["0"])]
             ),
-            (
-                "Refuse topics with control characters, which make some subscribers disconnect.",
-                [("strict-topics", ["true"])]
-            ),
         ]
     }
 

@@ -54,7 +54,7 @@ struct SiteLayout {
         let invocation = try self.invocation()
         let named = try Settings(arguments: invocation.arguments, environment: invocation.environment) { _ in "" }
         try Self.requireTrusted(named.options.config?.path ?? self.settingsFile)
-        if let data: String = try invocation.settings().value(of: "data") { self.dataDirectory = data }
+        if let data: String = try invocation.settings().options.storage.data?.path { self.dataDirectory = data }
     }
 
     func path(_ name: String) -> String { "\(self.directory)/\(name)" }

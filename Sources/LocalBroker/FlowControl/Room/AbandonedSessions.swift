@@ -1,0 +1,137 @@
+import Synchronization
+
+/// Ends the sessions that have been offline longest, when a queue or a new session lacks room. Safe on any thread.
+///
+/// A session is *abandoned* once its client has been offline for 30 days in which the node was running (`Outages`). It
+/// still ends only on demand, so nothing is lost while there is room. The sessions of bridges never end this way.
+///
+/// A message cannot wait for room, because its publisher would then be delayed on behalf of an offline client. So a
+/// shard *requests* room, and exceeds its limit at once if room is going to be made:
+///
+/// 1. A periodic *survey* of all shards finds the abandoned sessions. Its summary, the *supply*, answers the requests.
+/// 2. Requests add up to a *demand*. Within a second, a round surveys again and ends enough sessions to meet it.
+/// 3. The freed disk space takes a moment to show in the limits. Requests are granted meanwhile, but add no demand.
+///
+/// A peer's sessions take room here too, in its replica. The cluster therefore reports the peers' supplies, and passes
+/// the demand to the peer that has the longest absence. `RoomPlanner` makes all decisions.
+final class AbandonedSessions: Sendable {
+    private let planner: Mutex<RoomPlanner>
+    private let isInRound: Atomic<Bool> = Atomic(false)
+
+    init(now: UInt64) {
+        self.planner = Mutex(RoomPlanner(outages: Outages(start: now)))
+    }
+
+    var outages: Outages {
+        get { self.planner.withLock { $0.outages } }
+        set { self.planner.withLock { $0.outages = newValue } }
+    }
+
+    /// See `RoomPlanner.requestSession`.
+    func requestSession(now: UInt64) -> Bool { self.planner.withLock { $0.requestSession(now: now) } }
+
+    /// See `RoomPlanner.request`.
+    @discardableResult
+    func request(bytes: Int, disconnectedAt: UInt64? = nil, now: UInt64) -> Bool {
+        self.planner.withLock { $0.request(bytes: max(1, bytes), disconnectedAt: disconnectedAt, now: now) }
+    }
+
+    /// Starts a round if one is due. Call it every second.
+    func review(_ shared: BrokerShared, now: UInt64) {
+        guard shared.configuration.promotion == nil, !self.isInRound.load(ordering: .acquiring) else { return }
+        let isDeleting: Bool = shared.storage?.space?.isDeletingQueues == true
+        guard let demand = self.planner.withLock({ $0.beginRound(isDeleting: isDeleting, now: now) }) else { return }
+        self.isInRound.store(true, ordering: .releasing)
+        Task {
+            await self.meet(demand, shared)
+            self.isInRound.store(false, ordering: .releasing)
+        }
+    }
+
+    fileprivate func meet(_ demand: RoomDemand, _ shared: BrokerShared) async {
+        let (candidates, now): ([RoomPlanner.Candidate], UInt64) = await self.survey(shared)
+        for candidate in self.planner.withLock({ $0.choose(from: candidates, for: demand, now: now) }) {
+            _ = await shared.query(candidate.location.shard) { Self.end(candidate, on: $0) }
+        }
+    }
+
+    private func survey(_ shared: BrokerShared) async -> (candidates: [RoomPlanner.Candidate], now: UInt64) {
+        let outages: Outages = self.outages
+        var candidates: [RoomPlanner.Candidate] = []
+        var now: UInt64 = 0
+        for index in 0..<shared.shardCount {
+            var next: Int? = 0
+            while let first: Int = next {
+                let part = await shared.query(index) { shard -> ([RoomPlanner.Candidate], Int?, UInt64) in
+                    shard.beginTick()
+                    var found: [RoomPlanner.Candidate] = []
+                    let next: Int? = shard.walkSessions(from: first, stepsMax: 10_000) { session in
+                        if let candidate = Self.candidate(session, on: shard, outages) { found.append(candidate) }
+                        return 0
+                    }
+                    return (found, next, shard.nowMilliseconds)
+                }
+                candidates += part?.0 ?? []
+                (next, now) = (part?.1, part?.2 ?? now)
+            }
+        }
+        return (candidates, now)
+    }
+
+    private static func candidate(_ session: Session, on shard: Shard, _ outages: Outages) -> RoomPlanner.Candidate? {
+        guard session.disconnectedAt != 0, session.connection == nil, session.phase == .present, !session.isMerging,
+            session.jobsInTransit == nil, !session.clientID.isReserved
+        else { return nil }
+        let absence: UInt64 = outages.runningTime(since: session.disconnectedAt, now: shard.nowMilliseconds)
+        guard absence > RoomPlanner.absenceMin, shard.sessions[session.clientID] === session else { return nil }
+        return RoomPlanner.Candidate(
+            clientID: session.clientID,
+            location: session.location,
+            absence: absence,
+            bytes: session.state.queue.byteCount + session.state.queue.waitingCount * QueueSpace.rowBytes
+        )
+    }
+
+    /// Ends a session, unless its client has returned since the survey.
+    private static func end(_ candidate: RoomPlanner.Candidate, on shard: Shard) {
+        shard.beginTick()
+        guard shard.shared.directory.location(of: candidate.clientID) == candidate.location,
+            let session: Session = shard.sessions.find(candidate.clientID, candidate.location),
+            Self.candidate(session, on: shard, shard.shared.abandoned.outages) != nil
+        else { return }
+        shard.shared.discards.withLock { $0 }.onAbandoned(candidate.clientID.text, shard.logger)
+        shard.end(session, .abandoned)
+    }
+
+    fileprivate func withPlanner<Result: Sendable>(_ body: (inout RoomPlanner) -> Result) -> Result {
+        self.planner.withLock { body(&$0) }
+    }
+}
+
+/// The cluster's part in ending abandoned sessions. Safe on any thread.
+extension Broker {
+    private var currentMilliseconds: UInt64 { self.shared.clock.milliseconds(at: self.linkLoop.now) }
+
+    /// Ends abandoned sessions to make room on a peer that holds this node's replica.
+    ///
+    /// - Returns: the sessions that are left.
+    package func makeRoom(for demand: RoomDemand) async -> RoomSupply {
+        if !demand.isEmpty { await self.shared.abandoned.meet(demand, self.shared) }
+        return self.shared.abandoned.withPlanner { $0.own }
+    }
+
+    /// Passes each of these peers its part of this node's demand, and records its supply.
+    ///
+    /// - Parameter ask: returns the result of the peer's `makeRoom`; nil if it does not respond.
+    package func seekRoom(at peers: [String], _ ask: (_ peer: String, RoomDemand) async -> RoomSupply?) async {
+        let abandoned: AbandonedSessions = self.shared.abandoned
+        var supplies: [String: RoomSupply] = [:]
+        for peer in abandoned.withPlanner({ $0.isActive(now: self.currentMilliseconds) }) ? peers : [] {
+            let demand: RoomDemand = abandoned.withPlanner { $0.takeDemand(for: peer) }
+            supplies[peer] = await ask(peer, demand)
+            guard demand.bytes > 0, supplies[peer] != nil else { continue }
+            abandoned.withPlanner { $0.onFreeing(now: self.currentMilliseconds) }
+        }
+        abandoned.withPlanner { $0.onPeers(supplies) }
+    }
+}
