@@ -197,7 +197,7 @@
 #sparkplug-aware: false
 
 # Refuse messages and wills whose topic has a control character, which makes some subscribers disconnect.
-#strict-topics: false
+#strict-topics: true
 
 # Expiry intervals for messages that have none. The first matching filter applies. Default: none.
 #message-expiry: ["commands/#=5m"]
@@ -226,8 +226,9 @@
 
 # Storage -------------------------------------------------------------------------------------------------------------
 
-# Directory for persistent sessions and retained messages. Default: memory only. The systemd unit and the container
-# image set DUNLIN_DATA, which overrides this; see docs/operations/installation.md#data-directory.
+# Directory for persistent sessions and retained messages, or off to keep them only in memory. Default:
+# $XDG_STATE_HOME/dunlin/NAME. The systemd unit and the container image set DUNLIN_DATA, which overrides this; see
+# docs/operations/installation.md#data-directory.
 #data: /var/lib/dunlin
 
 # When to flush writes to disk: always (before acknowledging), an interval in milliseconds, or os (left to the operating
@@ -245,9 +246,9 @@
 
 # Replication ---------------------------------------------------------------------------------------------------------
 
-# Number of nodes that replicate this node's sessions, 0 to 3. Use the same value on every node. Default: 1 if data or
-# join is set, otherwise 0.
-#replicas: 0
+# Number of nodes that replicate this node's sessions, 0 to 3. Use the same value on every node. Default: 1, or 0 if
+# data is off and join is not set.
+#replicas: 1
 
 # How to handle messages while no replica is in sync: degrade (acknowledge them anyway), wait or reject.
 #without-replica: degrade
