@@ -33,7 +33,7 @@ USER 10001
 # Sessions and retained messages. Mount a named volume here to keep them when the container is replaced.
 ENV DUNLIN_DATA=/var/lib/dunlin
 VOLUME /var/lib/dunlin
-# Health checks must be reachable from outside the container. Metrics requests from outside need a token.
+# Health checks must be reachable from outside the container. Metrics requests need a token.
 ENV DUNLIN_CONSOLE_BIND=0.0.0.0
 # MQTT (plain, TLS), WebSocket (plain, TLS), gossip, cluster links, and the web console with health checks and metrics.
 # The TLS ports open only if a certificate is configured.

@@ -32,7 +32,8 @@
 # HTTP proxies whose X-Forwarded-For header gives the address of a WebSocket client. Default: none.
 #ws-trusted-proxy: [10.0.0.4]
 
-# Address of each listener. Default: the value of bind.
+# Address of each listener. Default: the value of bind; ws-bind follows mqtt-bind, and wss-bind follows mqtts-bind.
+# The cluster ports follow mqtt-bind unless they have settings of their own, such as join, advertise or a key.
 #mqtt-bind: 127.0.0.1
 #mqtts-bind: 192.168.1.10
 #ws-bind: 127.0.0.1
@@ -104,6 +105,9 @@
 # Instead of cluster-key-file: a secret of at least 16 bytes (dunlin key generate), usually in DUNLIN_CLUSTER_SECRET.
 # cluster-secret: SECRET
 
+# Open the cluster ports without a key although clients have logins or an ACL. Any private host can then bypass both.
+#unprotected-cluster: false
+
 # Secure cluster links with certificates instead of the cluster key. The CA must sign only node certificates.
 #link-tls-cert: /etc/dunlin/link.pem
 #link-tls-key: /etc/dunlin/link.key
@@ -129,8 +133,8 @@
 
 # Authentication and authorization ------------------------------------------------------------------------------------
 
-# Users and roles shared by all nodes (dunlin user, dunlin role). Requires data, and either authenticated cluster links
-# or gossip-port: off.
+# Users and roles shared by all nodes (dunlin user, dunlin role). Requires data, and in a cluster a key or link
+# certificates.
 #users: false
 
 # Password file (dunlin passwd) and access control list. Default: none.
@@ -144,6 +148,7 @@
 #scram: true
 
 # JSON Web Tokens: HMAC secret, public keys, the claim with the user name, and the required audience and issuer.
+# Without jwt-audience, tokens that have an audience are refused.
 #jwt-secret-file: /etc/dunlin/token.secret
 #jwt-key-file: [/etc/dunlin/token.pem]
 #jwt-user-claim: sub
@@ -367,9 +372,8 @@
 #console-port: 7948
 #console-bind: 127.0.0.1
 
-# Clients allowed without credentials: loopback, private or nobody. Default: loopback if all local users have
-# unrestricted MQTT access, otherwise nobody.
-#console-anonymous: loopback
+# Clients allowed without credentials: loopback, private or nobody.
+#console-anonymous: nobody
 
 # API tokens, and users with full access (console-user) or read-only access (console-viewer).
 #console-token-file: /etc/dunlin/console.tokens
