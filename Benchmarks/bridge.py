@@ -396,7 +396,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     cpu.add_argument("--cases", nargs="+", type=cpu_case, default=cases, help="numbers are messages per second")
     cpu.add_argument("--rounds", type=positive, default=2, help="runs per case and broker")
     cpu.add_argument("--seconds", type=positive, default=2, help="duration of a live run")
-    cpu.add_argument("--without-data", action="store_true", help="run the Dunlin gateway without --data")
+    cpu.add_argument("--without-data", action="store_true", help="run the Dunlin gateway with --data off")
     cpu.add_argument("--mosquitto", default=shutil.which("mosquitto") or "/usr/sbin/mosquitto", help="its executable")
     options = parser.parse_args(arguments)
     if options.message_bytes < 24:

@@ -16,6 +16,8 @@ import statistics
 import subprocess
 import tempfile
 
+from cluster import memory_flags
+
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LINE = b"x" * 64 + b"\n"
 # mosquitto_pub exits too early if there are more than 65,535 lines.
@@ -28,6 +30,7 @@ TOPIC = "plant/line1/temperature"
 def start_node(binary: pathlib.Path) -> tuple[subprocess.Popen[str], str]:
     """A node that serves clients, and its port."""
     command = [str(binary), "--bind", "127.0.0.1", "--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "off"]
+    command += memory_flags(binary)
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     assert process.stdout
     ready = process.stdout.readline()

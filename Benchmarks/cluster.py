@@ -10,6 +10,7 @@ iproute2, for a network that can be torn.
 
 import argparse
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -29,6 +30,13 @@ MQLOAD = ROOT / ".build/mqload"
 _numbers = itertools.count(1)
 
 
+@functools.cache
+def memory_flags(binary):
+    """The flags for a node without a data directory. Releases before 0.8.0 would take "off" for a directory's name."""
+    stores_by_default = b"XDG_STATE_HOME" in subprocess.check_output([binary, "--experimental-dump-help"])
+    return ("--data", "off") if stores_by_default else ()
+
+
 class Node:
     def __init__(self, options, directory, seeds=(), data=False, host=None, flags=()):
         number = next(_numbers)
@@ -41,9 +49,11 @@ class Node:
         self._node = options.node
         if data:
             self._command += ["--data", str(directory / self.name)]
-        elif not {"--data", "--replicas", "--config"} & set(flags):
-            # Otherwise the nodes that join would replicate in memory, and the first node would not.
-            self._command += ["--replicas", "0"]
+        elif "--data" not in flags:
+            self._command += memory_flags(options.node)
+            if not {"--replicas", "--config"} & set(flags):
+                # Otherwise the nodes that join would replicate in memory, and the first node would not.
+                self._command += ["--replicas", "0"]
         self._command += flags
         self._log = directory / f"{self.name}.log"
         self.start(seeds)

@@ -39,6 +39,7 @@ import tempfile
 import time
 
 from cells import Cell, Runs, cells, median, summary
+from cluster import memory_flags
 from paired import Comparison
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
@@ -136,7 +137,7 @@ def start_dunlin(options, cell, directory, executable=None):
     processes, hosts, seed = [], [], []
     for number in range(1, 3 if cell.crosses_link else 2):
         command = [*options.pin_broker, executable, "--bind", f"127.0.0.{number}", "--name", f"n{number}"]
-        command += ["--mqtt-port", "0", "--gossip-port", "0", "--link-port", "0", *seed]
+        command += ["--mqtt-port", "0", "--gossip-port", "0", "--link-port", "0", *memory_flags(executable), *seed]
         if cell.listener == "mqtts":
             certificate, key = make_certificate(directory)
             command += ["--tls-cert", certificate, "--tls-key", key, "--mqtts-port", "0", "--wss-port", "off"]

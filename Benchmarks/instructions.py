@@ -30,7 +30,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cluster import Client, packet, text
+from cluster import Client, memory_flags, packet, text
 from compare import make_mqload
 from storm import Storm
 
@@ -130,7 +130,8 @@ def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> I
         command += ["--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "0", "--link-port", "0"]
         # Under callgrind a node is slow enough to be declared dead by the default profile.
         command += ["--gossip-profile", "wan", "--control-socket", f"{folder}/control", *scenario.flags]
-        command += ["--data", f"{folder}/data"] if scenario.is_persistent else ["--replicas", "0"]
+        in_memory = [*memory_flags(program), "--replicas", "0"]
+        command += ["--data", f"{folder}/data"] if scenario.is_persistent else in_memory
         command += ["--join", peers[0].addresses["gossip"]] if peers else []
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=ENVIRONMENT) as process:
             try:

@@ -21,6 +21,8 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from cluster import memory_flags
+
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 PAYLOAD = b"x" * 100
 
@@ -28,6 +30,8 @@ PAYLOAD = b"x" * 100
 class Node:
     def __init__(self, binary, *flags):
         self._command = [binary, "--bind", "127.0.0.1", "--mqtt-port", "0", "--console-port", "0", "--shards", "1", *flags]
+        if "--data" not in flags:
+            self._command += memory_flags(binary)
         for unused in ("--ws-port", "--gossip-port"):
             if unused not in flags:
                 self._command += [unused, "off"]

@@ -17,6 +17,8 @@ import subprocess
 import tempfile
 import time
 
+from cluster import memory_flags
+
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 CLIENTS = 10
 FILTERS_PER_PACKET = 500
@@ -28,7 +30,7 @@ class Node:
         self._binary, self._control = binary, f"{folder}/{name}.sock"
         command = [
             binary, "--bind", address, "--name", name, "--mqtt-port", "0", "--ws-port", "off", "--shards", "1",
-            "--control-socket", self._control, "--sys-interval", "0",
+            "--control-socket", self._control, "--sys-interval", "0", *memory_flags(binary),
         ]
         command += ["--gossip-port", "0", "--link-port", "0"] if gossip else ["--gossip-port", "off", "--link-port", "off"]
         command += ["--join", join, "--replicas", "0"] if join else []

@@ -155,13 +155,13 @@ struct EmbeddedBridgeTests {
         #expect(BridgePeers.reports(in: .unreadable) == nil)
     }
 
-    @Test("a bridge's default queue size is 1 GiB with a data directory, and 64 MiB without one")
+    @Test("a bridge's default queue size is a share of the disk, or 64 MiB without a data directory")
     func queueSize() {
         var node = ClusterNodeConfiguration.test("a")
         node.bridges = [BridgeConfiguration(name: "hq", to: [], clientID: "c")]
         #expect(node.bridgePolicies["hq"]?.queueBytes == 64 << 20)
         node.broker.storage = .directory("data")
-        #expect(node.bridgePolicies["hq"]?.queueBytes == 1 << 30)
+        #expect(node.bridgePolicies["hq"] != nil && node.bridgePolicies["hq"]?.queueBytes == nil)
         node.bridges[0].queueBytes = 0
         #expect(node.bridgePolicies["hq"]?.queueBytes == 0)
     }

@@ -21,7 +21,7 @@ struct IdentitySettingsTests {
     @Test(
         "an invalid combination of authentication settings gives one error, which quotes no secret",
         arguments: [
-            ("--users --gossip-port=off", "users needs data"),
+            ("--users --data=off --gossip-port=off", "users needs a data directory"),
             ("--users --data=d", "users needs authenticated cluster links"),
             ("--users --data=d --cluster-key-file=k --link-port=off", "users needs cluster links"),
             ("--cluster-secret=hunter2", "cluster-secret must be at least 16 bytes"),

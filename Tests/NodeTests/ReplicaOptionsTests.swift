@@ -10,12 +10,12 @@ import Testing
 @Suite("Replication settings")
 struct ReplicaOptionsTests {
     private static func problems(_ arguments: String...) throws -> [String] {
-        try Settings(arguments: arguments, environment: [:]) { _ in "" }.problems
+        try Settings(arguments: arguments, environment: ["HOME": "/home/ann"]) { _ in "" }.problems
     }
 
-    @Test("by default a node has no replicas and no storage, and advertises no gossip tags for replication")
-    func defaults() throws {
-        let node = try NodeOptions.parse([]).configuration
+    @Test("with --data off a node has no replicas and no storage, and advertises no gossip tags for replication")
+    func withoutData() throws {
+        let node = try NodeOptions.parse(["--data", "off"]).configuration
         let configuration = node.replicaConfiguration
         #expect(configuration == ReplicaConfiguration())
         #expect(configuration.tags == [:])
@@ -23,6 +23,14 @@ struct ReplicaOptionsTests {
             Issue.record("there is a storage")
             return
         }
+    }
+
+    @Test("by default a node has one replica, and stores its data in a folder for its name")
+    func defaults() throws {
+        let settings = try Settings(arguments: ["--name", "n1"], environment: ["XDG_STATE_HOME": "/s"]) { _ in "" }
+        let node = settings.options.configuration
+        #expect(node.replicaCount == 1)
+        #expect(node.replicaConfiguration.directory == "/s/dunlin/n1/copies")
     }
 
     @Test("an unsupported number of replicas is refused with the valid range", arguments: ["4", "-1", "many"])
@@ -103,10 +111,10 @@ struct ReplicaOptionsTests {
     func conflicts() throws {
         #expect(try Self.problems("--replicas", "1") == [])
         #expect(try Self.problems("--replicas", "0", "--zone", "a", "--without-replica", "degrade") == [])
-        #expect(
-            try Self.problems("--zone", "a") == ["zone has no effect without replication: set replicas or data too"]
-        )
-        #expect(try Self.problems("--without-replica", "degrade").count == 1)
+        #expect(try Self.problems("--zone", "a") == [])
+        let noData = try Self.problems("--zone", "a", "--data", "off")
+        #expect(noData == ["zone has no effect without replication: set replicas, or remove data: off"])
+        #expect(try Self.problems("--without-replica", "degrade", "--data", "off").count == 1)
         let noGossip = try Self.problems("--replicas", "1", "--gossip-port", "off")
         #expect(noGossip == ["replicas requires gossip, but gossip-port is off: remove one of the two settings"])
         let noLinks = try Self.problems("--replicas", "1", "--link-port", "off")

@@ -16,6 +16,8 @@ BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/test/release/node"))
 
 # A node reads DUNLIN_ variables as settings, but those in this environment are meant for the tests.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")}
+# The default data directory is part of the recorded surface, so it must not depend on the user. No node stores there.
+ENVIRONMENT["XDG_STATE_HOME"] = "/nonexistent"
 PATIENCE = 60.0
 
 

@@ -22,7 +22,7 @@ def test_the_config_command_hides_the_cluster_secret_and_credentials_in_the_auth
 @pytest.mark.parametrize(
     "arguments, expected",
     [
-        ("config --users", "users needs data"),
+        ("config --users --data off", "users needs a data directory"),
         ("config --auth-timeout 10", "from 1 to 9"),
         (f"config --cluster-secret {HIDDEN}", "at least 16 bytes"),
         (f"config --cluster-secret unquoted {HIDDEN} words", "quote the value"),

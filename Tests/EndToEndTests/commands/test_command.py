@@ -127,7 +127,7 @@ def test_the_sample_file_shows_the_defaults(tmp_path):
 
 
 # Settings for which the sample file shows something else than the default.
-EXAMPLES = {"config", "auth-format", "mqtts-port", "wss-port", "tls-client-certificates"}
+EXAMPLES = {"config", "data", "auth-format", "mqtts-port", "wss-port", "tls-client-certificates"}
 
 
 def test_the_file_the_environment_and_the_command_line_are_layers(cluster, tmp_path):

@@ -73,9 +73,8 @@ def test_a_new_host_joins_with_an_invitation_from_an_earlier_release(new_host, r
     expect_service(hosts, release)
 
 
-def test_the_upgrade_notes_give_a_site_of_0_6_0_the_new_settings(new_host):
+def test_a_site_of_0_6_0_has_the_current_settings_without_any_upgrade_step(new_host):
     hosts = restore_pair(new_host, "0.6.0")
-    follow_upgrade_notes(hosts, "0.6.0")
     expect_service(hosts, "0.6.0")
     for host in hosts:
         assert yaml.safe_load(host.run("cat /etc/dunlin/dunlin.yaml")).items() >= initial_settings().items()
@@ -83,8 +82,7 @@ def test_the_upgrade_notes_give_a_site_of_0_6_0_the_new_settings(new_host):
 
 def test_the_upgrade_notes_give_a_site_of_0_5_0_the_new_certificates_and_settings(new_host):
     hosts = restore_pair(new_host, "0.5.0")
-    for release in ("0.5.0", "0.6.0"):
-        follow_upgrade_notes(hosts, release)
+    follow_upgrade_notes(hosts, "0.5.0")
     expect_service(hosts, "0.5.0")
     directives = "grep -v '^ *[#$]' "
     for host in hosts:

@@ -1,4 +1,4 @@
-"""A node that joins a cluster has a replica without any further setting, and says what a failure would lose."""
+"""A node with `--data off` that joins a cluster still has a replica, and says what a failure would lose."""
 
 import pytest
 
@@ -51,7 +51,7 @@ def test_each_node_logs_once_what_its_failure_would_lose_when_its_first_peer_joi
     assert NOTICE not in first.log()
     second = cluster.node(join=[first])
     third = cluster.node(join=[first], flags=["--replicas", "0"])
-    first.wait_for_log("would not survive its failure; for failover, give it --join")
+    first.wait_for_log("would not survive its failure; for failover, set --data to a directory")
     second.wait_for_log("until a node joins that can hold their replica")
     third.wait_for_log("remove --replicas 0")
     assert passes(first) and "replicas" not in status(third)

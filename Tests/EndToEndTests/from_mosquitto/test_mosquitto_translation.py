@@ -62,7 +62,6 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
         "data": "/var/lib/dunlin",
         "log-file": "/var/log/dunlin/dunlin.log",
         "max-packet-size": "268435455",
-        "strict-topics": "true",
         "listeners.mqtt.transport": "mqtt",
         "listeners.mqtt.port": "1883",
         "listeners.mqtt.bind": "localhost",

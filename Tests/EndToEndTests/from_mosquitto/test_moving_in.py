@@ -146,7 +146,7 @@ def test_init_refuses_to_migrate_until_mosquitto_is_stopped_and_untranslated_set
     status, output = init()
     assert status == 1 and f"correct them in {site}/dunlin.yaml" in output, output
     edited = (site / "dunlin.yaml").read_text() + "# The bridge is not needed.\n"
-    assert "\nstrict-topics: true" in edited
+    assert "strict-topics: false" not in edited
     (site / "dunlin.yaml").write_text(edited)
     status, output = init()
     assert status == 0 and (site / "dunlin.yaml").read_text() == edited, output

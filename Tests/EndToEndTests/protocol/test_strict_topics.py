@@ -1,4 +1,4 @@
-"""Topics with control characters are logged, and --strict-topics refuses them wherever they enter."""
+"""Topics with control characters are refused wherever they enter, or only logged with --no-strict-topics."""
 
 import json
 
@@ -19,7 +19,7 @@ from support.scripted_remote import start_gateway
 
 TOPIC, ESCAPED = "plant/oven\r", r"plant/oven\u{d}"
 TOPIC_NAME_INVALID, MQTT3_NOT_AUTHORIZED = 0x90, 5
-STRICT = ["--strict-topics"]
+LENIENT = ["--no-strict-topics"]
 ALIAS = b"\x23" + wire.u16(1)
 
 
@@ -49,11 +49,11 @@ def watch(node, client_id="", **options):
 
 @pytest.fixture(scope="module")
 def strict(shared_cluster):
-    return shared_cluster.node(ports=FREE, flags=[*STRICT, "--console-anonymous", "loopback"])
+    return shared_cluster.node(ports=FREE, flags=["--console-anonymous", "loopback"])
 
 
-def test_topics_with_control_characters_are_delivered_by_default_and_logged_once(cluster):
-    node = cluster.node()
+def test_without_strict_topics_a_topic_with_a_control_character_is_delivered_and_logged_once(cluster):
+    node = cluster.node(flags=LENIENT)
     with watch(node) as subscriber, Flow(node, "script", clean=True) as publisher:
         for _ in range(3):
             publisher.publish(TOPIC, b"180")
@@ -62,8 +62,8 @@ def test_topics_with_control_characters_are_delivered_by_default_and_logged_once
     expect_warning(node, "script")
 
 
-def test_a_will_topic_with_a_control_character_is_accepted_by_default_and_logged(cluster):
-    node = cluster.node()
+def test_without_strict_topics_a_will_topic_with_a_control_character_is_accepted_and_logged(cluster):
+    node = cluster.node(flags=LENIENT)
     assert connect_with_will(node, 4) == 0
     expect_warning(node, "oven")
 
@@ -110,11 +110,9 @@ def test_strict_topics_refuses_control_characters_in_the_http_api_and_in_imports
 
 
 def test_with_strict_topics_a_bridge_drops_invalid_topics_and_forwards_later_messages(cluster, tmp_path):
-    with remote_broker("dunlin", tmp_path) as remote:
+    with remote_broker("dunlin", tmp_path, LENIENT) as remote:
         host, port = remote.mqtt
-        gateway = start_gateway(
-            cluster, tmp_path, f"mqtt://{host}:{port}", STRICT, out=["up"], in_=["plant/#", "probe"]
-        )
+        gateway = start_gateway(cluster, tmp_path, f"mqtt://{host}:{port}", out=["up"], in_=["plant/#", "probe"])
         wait_for_subscription(remote, gateway, "probe")
         with watch(gateway) as subscriber:
             for topic in (TOPIC, "plant/line", "plant/end"):
@@ -149,14 +147,13 @@ def test_with_strict_topics_an_invalid_retained_topic_can_be_deleted_without_not
             assert receive(subscriber, nodes[0]) == [("plant/line", "")]
 
 
-def test_init_enables_strict_topics_by_default_only_for_a_new_site(tmp_path):
+def test_init_writes_strict_topics_only_if_it_is_given(tmp_path):
     def init(*flags):
         succeed_command(BINARY, "init", "--directory", tmp_path, *flags)
         return yaml.safe_load(settings.read_text()).get("strict-topics")
 
     settings = tmp_path / "dunlin.yaml"
-    assert init("--name", "n1") is True
-    settings.write_text(settings.read_text().replace("strict-topics: true\n", ""))
+    assert init("--name", "n1") is None
     assert init("--force", "--hosts", "127.0.0.1,192.0.2.1") is None
     assert init("--force", "--strict-topics") is True
     assert init("--force", "--no-strict-topics") is False

@@ -131,7 +131,7 @@ def test_privileged_ports_are_checked_as_for_a_service_with_the_capability(open_
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         holder.bind(("127.0.0.1", port))
         holder.listen()
-        flags = ["--mqtt-port", port, "--user", "nobody"]
+        flags = ["--mqtt-port", port, "--user", "nobody", "--data", "off"]
         done = check(*flags)
         assert (done.returncode, f":{port} (--mqtt-port) is in use" in done.stderr) == (1, True), done.stderr
     assert check(*flags).returncode == 0

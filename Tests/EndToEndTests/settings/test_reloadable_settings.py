@@ -178,7 +178,7 @@ def refuses_a_long_topic(node: Node) -> None:
     assert publish_code(node, "plant/hall/a") == 0x90
 
 
-@after("strict-topics", True)
+@after("strict-topics", True, {"strict-topics": False})
 def refuses_a_control_character(node: Node) -> None:
     assert publish_code(node, "plant/\x01") == 0x90
 

@@ -29,7 +29,7 @@ class ConfiguredNode(Node):
     """A node that takes all its settings from a file."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__(path.parent, path.stem)
+        super().__init__(path.parent, path.stem, environment={"XDG_STATE_HOME": str(path.parent / "state")})
         self.path, self.ports = path, {}
 
     def command(self) -> list[str]:

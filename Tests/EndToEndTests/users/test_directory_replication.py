@@ -203,7 +203,7 @@ def test_check_reports_members_that_run_without_users_or_a_data_directory(cluste
     assert change(second, "ban", "add", "client", "stolen", status=PENDING) == [third.name]
     assert login_code(third, client_id="stolen") == BANNED
     wait_for_finding(first, f"{second.name} runs without --users")
-    wait_for_finding(first, f"{third.name} runs without --data")
+    wait_for_finding(first, f"{third.name} has no data directory")
     done = admin(third, "ban", "delete", "client", "stolen")
     assert done.returncode == REFUSED and "--data" in done.stderr
 

@@ -21,7 +21,8 @@ FINE = "No delivery problems found"
 
 def start(cluster, directory):
     (directory / "acl").write_text("topic readwrite plant/#\ntopic write secret/#\n")
-    return cluster.node(ports=FREE, flags=["--acl-file", str(directory / "acl"), "--console-anonymous", "loopback"])
+    flags = ["--acl-file", str(directory / "acl"), "--console-anonymous", "loopback", "--no-strict-topics"]
+    return cluster.node(ports=FREE, flags=flags)
 
 
 @pytest.fixture(scope="module")

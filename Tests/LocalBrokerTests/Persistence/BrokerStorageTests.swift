@@ -160,8 +160,8 @@ struct BrokerStorageTests {
             #expect(broker.broker.identity.name == "kept")
             #expect(broker.broker.peerPositions == positions.suffix(256).reversed())
             let settings = try await storage.read(.settings, after: nil, limit: 2000)
-            // The other settings include the broker's name, boot epoch and clock.
-            #expect(settings.count == 256 + 4)
+            // The other settings include the broker's name, boot epoch, clock and outages.
+            #expect(settings.count == 256 + 5)
         }
     }
 
