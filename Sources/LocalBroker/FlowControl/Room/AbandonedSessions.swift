@@ -132,6 +132,7 @@ extension Broker {
             guard demand.bytes > 0, supplies[peer] != nil else { continue }
             abandoned.withPlanner { $0.onFreeing(now: self.currentMilliseconds) }
         }
-        abandoned.withPlanner { $0.onPeers(supplies) }
+        let unresponsive: [String] = peers.filter { supplies[$0] == nil }
+        abandoned.withPlanner { $0.onPeers(supplies, unresponsive: unresponsive, now: self.currentMilliseconds) }
     }
 }

@@ -54,6 +54,8 @@ struct RoomPlanner: Sendable {
     private var surveyedAt: UInt64?
     /// The supply of the peers whose replicas take room on this node.
     private var peers: [String: RoomSupply] = [:]
+    /// When each of those peers stopped responding, if it has.
+    private var unresponsiveSince: [String: UInt64] = [:]
     private var demand: RoomDemand = RoomDemand()
     /// Until this time, queue limits do not yet reflect the sessions that have ended.
     private var settlesAt: UInt64 = 0
@@ -159,7 +161,15 @@ struct RoomPlanner: Sendable {
         self.demand.bytes = 0
     }
 
-    mutating func onPeers(_ supplies: [String: RoomSupply]) {
-        self.peers = supplies
+    /// An unresponsive peer's last supply stays valid for a while, so that a brief loss of its link drops no messages.
+    mutating func onPeers(_ supplies: [String: RoomSupply], unresponsive: [String], now: UInt64) {
+        let earlier: [String: RoomSupply] = exchange(&self.peers, with: supplies)
+        let times: [String: UInt64] = exchange(&self.unresponsiveSince, with: [:])
+        for peer in unresponsive {
+            let since: UInt64 = times[peer] ?? now
+            guard let supply: RoomSupply = earlier[peer], now < since + Self.surveyLifetime else { continue }
+            self.peers[peer] = supply
+            self.unresponsiveSince[peer] = since
+        }
     }
 }
