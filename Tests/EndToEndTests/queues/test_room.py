@@ -11,7 +11,6 @@ from support.aging import (
     DAY,
     HOUR,
     Site,
-    alert_kinds,
     client_ids,
     disconnect,
     expect_numbers,
@@ -20,6 +19,7 @@ from support.aging import (
 )
 from support.dunlin import scaled, until
 from support.durable import Flow
+from support.members import command
 from support.node_status import status, wait_for_routes
 from support.room import alert_subjects, offer, queue_lengths
 from support.tiers import full_only
@@ -107,6 +107,9 @@ def test_the_longest_absent_sessions_end_when_a_queue_lacks_room(new_site, event
     for _ in range(3):
         site.skip(HOUR, 1)
         wait_for_round(site)
+    if event == "other node":
+        site.settle()
+        wait_for_health_round(a, b)
     holder = b if event in ("handover", "failover") else a
     assert {"tool-0", "tool-1", "tool-2"} <= client_ids(holder), "no session ends while there is room"
     leave_session(node, "historian", "plant")
@@ -114,6 +117,15 @@ def test_the_longest_absent_sessions_end_when_a_queue_lacks_room(new_site, event
     until(lambda: "tool-0" in alert_subjects(node, "session_ended"), "the alert names the session")
     assert "tool-0" not in client_ids(holder) and "tool-2" in client_ids(holder)
     expect_numbers(node, "historian", range(250))
+
+
+def wait_for_health_round(holder, peer):
+    """The peer asks for the abandoned sessions when it evaluates the alerts, so a new alert shows that it has."""
+    assert command("dismiss", "--node", holder.name, folder=holder.control).returncode == 0
+    start = peer.log_length()
+    # No session makes room for the one that has been offline longest.
+    offer(holder, "tool/0", [0], SIZE)
+    peer.wait_for_log("alert began: .* dropped .* for client tool-0", start)
 
 
 def wait_for_round(site):
@@ -153,6 +165,9 @@ class Model:
         self.ended = set()
         self.count = 0
 
+    def is_full(self):
+        return status(self.node)["storage"]["failing"]
+
     def arrive(self):
         if not self.is_filled:
             self.count += 1
@@ -163,11 +178,12 @@ class Model:
         name = self.random.choice(sorted(self.absence))
         numbers = range(self.count, self.count + self.random.choice([5, 60, 200]))
         self.count = numbers.stop
-        before = discarded(self.node, "queue_full")
+        before, was_full = discarded(self.node, "queue_full"), self.is_full()
         self.acknowledged[name] += offer(self.node, f"t/{name}", numbers, SIZE)
         if lost := discarded(self.node, "queue_full") - before:
             self.dropped[name] += lost
-            assert not self.is_filled, "a publisher was acknowledged although it could have kept the message"
+            # A filled disk can still have room in the database's free pages, and the shares then apply as usual.
+            assert not (was_full and self.is_full()), "a publisher was acknowledged although it could have waited"
             lengths = queue_lengths(self.node)
             free = self.disk.size * 3 // 4 - sum(lengths.values()) * (SIZE + 1000)
             assert lengths[name] * SIZE > free / 20 - 2 * SIZE, f"{name} lost messages within its share"
@@ -195,10 +211,11 @@ class Model:
         self.is_filled = not self.is_filled
         if self.is_filled:
             self.disk.fill()
-            until(lambda: "disk_pressure" in alert_kinds(self.node), "the node notices the full disk")
+            # The node measures the disk before it writes. The alert would not show that, as full queues raise it too.
+            wait_for_round(self.site)
         else:
             self.disk.free()
-            until(lambda: not status(self.node)["storage"]["failing"], "the node notices the free space")
+            until(lambda: not self.is_full(), "the node notices the free space")
 
     def drain(self):
         self.check()

@@ -7,7 +7,7 @@ from support.aging import expect_numbers, leave_session
 from support.dunlin import until
 from support.durable import Flow
 from support.node_status import status
-from support.room import alert_subjects, crowd_out, offer, queue_lengths
+from support.room import alert_subjects, crowd_out, fill_and_wait, offer, queue_lengths
 from support.wire import PINGREQ, PINGRESP, PUBACK, packet, publish, u16
 
 disks = support.room.disks
@@ -87,9 +87,9 @@ def test_a_brief_fault_costs_an_offline_session_nothing(cluster, disks):
     leave_session(node, "tool", "alarms")
     with Flow(node, "controller") as controller, Flow(node, "", clean=True) as sensor:
         controller.subscribe("alarms", 1)
-        disk.fill()
-        sensor.send(publish("alarms", b"1".ljust(1_000_000), 1, 1, version=4))
-        node.wait_for_log("storage is full")
+        fill_and_wait(node, disk)
+        sensor.send(publish("alarms", b"1".ljust(100_000), 1, 1, version=4))
+        ping(sensor)
         ping(controller)
         disk.free()
         assert sensor.packet() == (PUBACK, u16(1))

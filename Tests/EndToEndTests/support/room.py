@@ -40,17 +40,22 @@ def offer(node, topic, numbers, size=0, window=20):
     return accepted
 
 
+def fill_and_wait(node, disk):
+    """Until the node has measured the disk again, it routes messages that it may then be unable to acknowledge."""
+    disk.fill()
+    until(lambda: status(node)["storage"]["failing"], "the node notices the full disk")
+
+
 def crowd_out(node, disk, topic):
     """Fills the disk as another program would, and uses up the database's free pages with messages for `topic`.
 
     Returns the numbers that were still accepted. The node needs a short `--refusal-delay`.
     """
-    disk.fill()
+    fill_and_wait(node, disk)
     accepted = []
     for size in (2000, 0):
         while more := offer(node, topic, range(len(accepted), len(accepted) + 1), size):
             accepted += more
-    until(lambda: status(node)["storage"]["failing"], "the disk is full")
     return accepted
 
 

@@ -82,4 +82,17 @@ struct QueuePacingTests {
         space.onDatabase(size: 0, used: 0, free: 1_000, now: Self.time(7_200_000))
         #expect(space.limits.offline == 600)
     }
+
+    @Test("queues are crowded out if the free space and the database's free pages fall below 5 % or half the reserve")
+    func crowdedOut() {
+        var space = QueueSpace()
+        func isCrowdedOut(used: Int, free: Int, reserve: Int = 0) -> Bool {
+            space.onDatabase(size: 950, used: used, free: free, reserve: reserve, now: Self.time(0))
+            return space.isCrowdedOut
+        }
+        #expect(!isCrowdedOut(used: 950, free: 50))
+        #expect(isCrowdedOut(used: 950, free: 40))
+        #expect(!isCrowdedOut(used: 850, free: 0, reserve: 200))
+        #expect(isCrowdedOut(used: 851, free: 0, reserve: 200))
+    }
 }
