@@ -7,7 +7,8 @@ extension ClusterNode {
     /// Checks the settings, their files and the data directory. Changes nothing.
     ///
     /// - Throws: the error that a start would fail with.
-    package static func check(_ configuration: ClusterNodeConfiguration) async throws {
+    package static func check(_ requested: ClusterNodeConfiguration) async throws {
+        let configuration: ClusterNodeConfiguration = try requested.withSafeClusterPorts()
         try configuration.validate()
         let secrets = try ClusterSecurity(configuration).readAtStart(logger: configuration.logger)
         let name = configuration.name ?? Self.defaultName(bind: configuration.bindHost)
@@ -36,10 +37,11 @@ extension ClusterNode {
     ///   - sockets: Unix sockets that may be in use now, for the same reason.
     /// - Throws: the error that a start would fail with.
     package static func checkListeners(
-        _ configuration: ClusterNodeConfiguration,
+        _ requested: ClusterNodeConfiguration,
         skipping ports: Set<Int> = [],
         sockets: Set<String> = []
     ) async throws {
+        let configuration: ClusterNodeConfiguration = try requested.withSafeClusterPorts()
         let host = configuration.linkHost
         if configuration.hasLinks, let port = configuration.linkPort,
             let reason = await ListenFailure.reason(host: host, port: ports.contains(port) ? 0 : port)
@@ -84,7 +86,8 @@ extension ClusterNode {
     }
 
     /// Opens each port for a moment, and returns those that another socket has. Other failures are ignored.
-    package static func portsInUse(_ configuration: ClusterNodeConfiguration) async -> [ListeningPort] {
+    package static func portsInUse(_ requested: ClusterNodeConfiguration) async -> [ListeningPort] {
+        let configuration: ClusterNodeConfiguration = (try? requested.withSafeClusterPorts()) ?? requested
         var taken: [ListeningPort] = []
         for listener in configuration.broker.listeners where listener.socketPath == nil {
             do {

@@ -34,14 +34,17 @@ extension ClusterNode {
         gossipConfiguration.prepareListener = { [logger = configuration.logger] in
             try AcceptPause.add(to: $0, leaving: .peers, logger: logger)
         }
+        let restrictions = RestrictionAnnouncer(broker)
         let gossip = try await GossipNode.start(gossipConfiguration) { event in
-            // The broker must learn that a member has users before a link to that member opens. Unauthenticated clients
-            // could otherwise reach the member's topics over the link.
+            // The broker must learn of a member's restrictions before a link to that member opens. Unauthenticated
+            // clients could otherwise reach the member's topics over the link.
+            restrictions.onMembership(event)
             if configuration.authenticatesLinks, DirectoryService.announcesUsers(event) { broker.onUsersAnnounced() }
             cluster?.onMembership(event)
             onEvent(event)
         }
         cluster?.follow(gossip)
+        restrictions.follow(gossip, announced: gossipConfiguration.tags[RestrictionAnnouncer.tag])
         Self.addSystemTopicValues(broker, cluster, gossip)
         let listeners = configuration.broker.listeners.map(\.name)
         broker.addSystemTopics { ClientServers.topics(listeners, members: await gossip.members()) }
@@ -61,6 +64,7 @@ extension ClusterNode {
         var tags = ["role": "dunlin", "version": BrokerVersion.current]
         if let cluster { tags[ClusterService.linkTag] = "\(cluster.linkPort)" }
         if broker.directory.read({ $0.userCount > 0 }) { tags[DirectoryService.usersTag] = "1" }
+        if !broker.restrictions.isEmpty { tags[RestrictionAnnouncer.tag] = broker.restrictions.text }
         if let cluster { tags.merge(cluster.replicaTags) { $1 } }
         for listener in configuration.broker.listeners {
             tags[listener.name] = broker.address(ofListener: listener.name)?.port.map { "\($0)" }

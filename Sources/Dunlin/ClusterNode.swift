@@ -123,34 +123,25 @@ public final class ClusterNode: Service {
     ///
     /// - Parameter bindsListeners: false for a node that is only opened to import data, and then stopped.
     package static func open(
-        _ configuration: ClusterNodeConfiguration,
+        _ requested: ClusterNodeConfiguration,
         bindsListeners: Bool = true
     ) async throws -> ClusterNode {
-        try configuration.validate()
-        let bridges: [BridgePlan] = try configuration.bridgePlans()
-        let security = ClusterSecurity(configuration)
-        let secrets = try security.readAtStart(logger: configuration.logger)
+        try requested.withSafeClusterPorts().validate()
+        let bridges: [BridgePlan] = try requested.bridgePlans()
+        let security = ClusterSecurity(requested)
+        let secrets = try security.readAtStart(logger: requested.logger)
         let broker = try await Broker.make(
-            configuration: configuration.brokerConfiguration(
-                defaultName: Self.defaultName(bind: configuration.bindHost)
-            ),
-            loadsSessions: configuration.replicaCount == 0
+            configuration: requested.brokerConfiguration(defaultName: Self.defaultName(bind: requested.bindHost)),
+            loadsSessions: requested.replicaCount == 0
         )
-        if broker.authenticatesClients, configuration.hasLinks, !configuration.authenticatesLinks {
-            configuration.logger.warning(
-                """
-                clients are authenticated, but any node on a private network can join the cluster and use all topics; \
-                set --cluster-secret, or --gossip-port off for a standalone node
-                """
-            )
-        }
-        let fatalErrorLatch = FatalErrorLatch(logger: configuration.logger)
+        let fatalErrorLatch = FatalErrorLatch(logger: requested.logger)
         let memberFeed = MemberFeed()
         var cluster: ClusterService?
         do {
+            let configuration: ClusterNodeConfiguration = try Self.securingClusterPorts(requested, of: broker)
             try configuration.checkBridgeFiles(node: broker.identity.name)
             try await Self.awaitWritableDisk(configuration, broker)
-            if configuration.replicaCount > 0, !configuration.checksFailoverAtStartup(of: broker) {
+            if requested.replicaCount > 0, !configuration.checksFailoverAtStartup(of: broker) {
                 _ = try await broker.loadSessions(taken: nil)
             }
             if configuration.hasLinks, let port = configuration.linkPort {
@@ -163,7 +154,7 @@ public final class ClusterNode: Service {
                 cluster?.onDataRetired { fatalErrorLatch.fail(Self.retireData(in: path)) }
             }
             if bindsListeners { try await broker.bindListeners() }
-            let notice = FirstPeerNotice(configuration, authenticatesClients: broker.authenticatesClients)
+            let notice = FirstPeerNotice(configuration)
             let gossip = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
                 notice.onMembership(event)
                 if let change = ClusterMemberEvent(event) { memberFeed.notify(change) }
@@ -192,6 +183,26 @@ public final class ClusterNode: Service {
             await broker.stop()
             throw ClusterNodeError(error) ?? error
         }
+    }
+
+    /// Returns the configuration in effect, which also depends on what the node has stored.
+    private static func securingClusterPorts(
+        _ requested: ClusterNodeConfiguration,
+        of broker: Broker
+    ) throws -> ClusterNodeConfiguration {
+        let configuration: ClusterNodeConfiguration = try requested.withSafeClusterPorts(
+            for: broker.restrictions,
+            members: broker.storedMembers.filter { $0.name != broker.identity.name }
+        )
+        if configuration.gossipPort != requested.gossipPort {
+            configuration.logger.notice(
+                """
+                the cluster ports are closed, because this node has logins or an ACL but no cluster key; to form a \
+                cluster, \(configuration.protectionAdvice)
+                """
+            )
+        }
+        return configuration
     }
 
     /// The host's name, with the bind address if there is one: several nodes may run on one host.

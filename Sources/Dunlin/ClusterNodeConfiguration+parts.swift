@@ -7,12 +7,12 @@ import Support
 
 /// Derives the configurations of a node's broker, cluster links and gossip.
 extension ClusterNodeConfiguration {
-    /// Without `bindHost`, the node listens on all of the host's IPv4 and IPv6 addresses.
-    package var linkHost: String { self.bindHost ?? Self.anyAddress }
+    /// Without `clusterHost`, the node listens on all of the host's IPv4 and IPv6 addresses.
+    package var linkHost: String { self.clusterHost ?? Self.anyAddress }
 
-    /// Without `bindHost`, gossip listens on IPv6 too only if the settings need that. A node could otherwise detect and
+    /// Without `clusterHost`, gossip listens on IPv6 too only if the settings need that. A node could otherwise detect and
     /// advertise an IPv6 address that its peers cannot reach.
-    package var gossipHost: String { self.bindHost ?? (self.needsIPv6 ? Self.anyAddress : "0.0.0.0") }
+    package var gossipHost: String { self.clusterHost ?? (self.needsIPv6 ? Self.anyAddress : "0.0.0.0") }
 
     private var needsIPv6: Bool {
         func isIPv6(_ address: String) -> Bool { HostPort(argument: address)?.host.contains(":") == true }

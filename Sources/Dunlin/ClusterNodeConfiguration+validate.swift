@@ -73,7 +73,7 @@ extension ClusterNodeConfiguration {
 
     private static let reservedTags = Set(
         ["role", "version", "gossip", Member.epochTag, ClusterService.linkTag, ClusterService.drainingTag]
-            + ReplicaConfiguration.tagNames
+            + ReplicaConfiguration.tagNames + [RestrictionAnnouncer.tag]
     )
 
     private func validateNumbers() throws(ClusterNodeError) {

@@ -14,6 +14,9 @@ public struct ClusterNodeConfiguration: Sendable {
     public var join: [String]
     /// The address to listen on for gossip and cluster links. Defaults to `nil`: all addresses.
     public var bindHost: String?
+    /// The address to which the operator has confined the clients. The cluster ports follow it, unless they have
+    /// settings of their own.
+    package var clientHost: String?
     /// The gossip address that peers use to reach this node, as `host` or `host:port`. Detected by default.
     public var advertise: String?
     /// The UDP and TCP port for gossip. Defaults to 7946; 0 selects a free port, and `nil` makes the node standalone.
@@ -35,6 +38,11 @@ public struct ClusterNodeConfiguration: Sendable {
     var secret: ClusterSecret?
     /// The certificates that secure cluster links instead of the cluster key. Defaults to `nil`.
     public var linkCertificates: LinkCertificates?
+    /// Whether a node with logins or an ACL opens its cluster ports without a key or link certificates. Any host on a
+    /// private network can then join, and bypass both.
+    ///
+    /// Defaults to `false`: such a node is standalone, or fails to start if it belongs to a cluster.
+    public var allowsUnprotectedCluster: Bool = false
     /// A label of up to 255 bytes that separates this cluster's gossip from others. It must match on every node.
     public var gossipLabel: String?
     /// The timing profile for failure detection. Defaults to `.lan`.

@@ -8,12 +8,10 @@ import Synchronization
 /// A node that stays alone logs nothing, and neither does one that has a data directory, a replica and a cluster key.
 final class FirstPeerNotice: Sendable {
     private let configuration: ClusterNodeConfiguration
-    private let authenticatesClients: Bool
     private let isLogged: Atomic<Bool> = Atomic(false)
 
-    init(_ configuration: ClusterNodeConfiguration, authenticatesClients: Bool) {
+    init(_ configuration: ClusterNodeConfiguration) {
         self.configuration = configuration
-        self.authenticatesClients = authenticatesClients
     }
 
     func onMembership(_ event: MembershipEvent) {
@@ -46,12 +44,10 @@ final class FirstPeerNotice: Sendable {
             """
     }
 
-    /// The warning that the cluster ports are unprotected, if they are. It is nil for a node that authenticates its
-    /// clients, because such a node has already logged a warning at startup.
+    /// The warning that the cluster ports are unprotected, if they are.
     private var exposure: String? {
-        let host = self.configuration.linkHost
-        let isLoopback = host.hasPrefix("127.") || host == "::1" || host == "localhost"
-        guard !self.configuration.authenticatesLinks, !self.authenticatesClients, !isLoopback else { return nil }
+        guard !self.configuration.authenticatesLinks, !ClusterNodeConfiguration.isLoopback(self.configuration.linkHost)
+        else { return nil }
         return """
             The cluster ports are unprotected: any host on a private network can join and read all messages; set \
             --cluster-secret on every node

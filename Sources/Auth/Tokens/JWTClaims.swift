@@ -47,6 +47,10 @@ package struct JWTClaims: JWTPayload {
             guard let seconds = claim.seconds else { return .refused("the token's 'nbf' claim is not a timestamp") }
             guard seconds <= now + Self.leewaySeconds else { return .refused("the token is not valid yet") }
         }
+        // RFC 7519, section 4.1.3.
+        if configuration.audience == nil, self.values["aud"] != nil {
+            return .refused("the token names an audience, but this node has none (setting: --jwt-audience)")
+        }
         // Amazon Cognito's access tokens name their application in `client_id` instead.
         let audiences: JWTClaimValue? = self.values["aud"] ?? self.values["client_id"]
         if let audience = configuration.audience, audiences?.strings?.contains(audience) != true {

@@ -10,7 +10,9 @@ public struct JWTConfiguration: Sendable {
     public var keyFiles: [String] = []
     /// The claim that contains the user name. Defaults to `sub`.
     public var userClaim = "sub"
-    /// The value required in the `aud` claim, or in `client_id` if there is no `aud`. By default, any is accepted.
+    /// The value required in the `aud` claim, or in `client_id` if there is no `aud`.
+    ///
+    /// Defaults to `nil`, which refuses tokens that have an `aud` claim.
     public var audience: String?
     /// The required value of the `iss` claim. By default, any is accepted.
     public var issuer: String?

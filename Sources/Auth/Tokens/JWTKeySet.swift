@@ -31,7 +31,6 @@ package struct JWTKeySet: Sendable {
     package private(set) var keys: [Key] = []
     /// Which keys of a set were left out, and why.
     private(set) var omissions: [String] = []
-    private let checksAudience: Bool
     /// The secret file, if its text begins or ends with a space or tab.
     private var paddedFile: String?
 
@@ -39,7 +38,6 @@ package struct JWTKeySet: Sendable {
     ///
     /// - Throws: `AccessFileError` for the first file that cannot be used.
     package init(_ configuration: JWTConfiguration) throws(AccessFileError) {
-        self.checksAudience = configuration.audience != nil
         if let path = configuration.secretFile {
             do throws(AccessFileError) {
                 try self.add(secret: try FileContents.read(path, bytesMax: Self.fileBytesMax), path)
@@ -74,7 +72,6 @@ package struct JWTKeySet: Sendable {
     ///
     /// - Throws: `AccessFileError` unless the document has a usable key.
     package init(fetched document: [UInt8]) throws(AccessFileError) {
-        self.checksAudience = true
         guard document.count <= Self.fileBytesMax else {
             throw AccessFileError("the key set is larger than \(Self.fileBytesMax) bytes")
         }
@@ -187,7 +184,7 @@ package struct JWTKeySet: Sendable {
         }
     }
 
-    /// Logs which keys of a set are left out, and whether tokens for other services are accepted.
+    /// Logs which keys of a set are left out.
     package func logWarnings(_ logger: Logger) {
         for warning in abridged(self.omissions.map { "ignoring a JWT key: \($0)" }) { logger.warning("\(warning)") }
         if let path: String = self.paddedFile {
@@ -196,13 +193,6 @@ package struct JWTKeySet: Sendable {
                 metadata: ["file": "\(path)"]
             )
         }
-        guard !self.checksAudience else { return }
-        logger.warning(
-            """
-            JWTs are accepted without checking their audience; a token issued for another service with the same key \
-            can log in (setting: --jwt-audience)
-            """
-        )
     }
 
     /// A JSON Web Key Set. An array of keys or a single key is accepted too, because some programs write those forms.

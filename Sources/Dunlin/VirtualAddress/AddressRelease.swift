@@ -35,7 +35,7 @@ package final class AddressRelease: Sendable {
         self.phase.withLock { $0.isActive = true }
         guard let path else { return }
         // The file is not synced, because the next start removes it anyway.
-        let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
+        let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { return self.logger.warning("cannot create \(path): \(SystemCallError.last)") }
         Output.write("1\n", to: descriptor)
         close(descriptor)

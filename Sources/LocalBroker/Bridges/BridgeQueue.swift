@@ -85,8 +85,8 @@ struct BridgeQueue {
     /// Whether another copy of the queue, of this size, may have dropped messages while it was disconnected.
     func mayHaveShrunk(to bytes: Int) -> Bool {
         guard let policy = self.bridge.policy else { return true }
-        // The other node's share of its disk is not known here.
-        let mayBeFull: Bool = policy.queueBytes == nil || bytes > self.bytesMax / 2
+        // The share of the disk that applied then is not known, but it has a minimum.
+        let mayBeFull: Bool = bytes > (policy.queueBytes == nil ? Shard.shortQueueBytes : self.bytesMax) / 2
         return policy.maximumAgeSeconds != nil || (policy.dropsOldest && mayBeFull)
     }
 

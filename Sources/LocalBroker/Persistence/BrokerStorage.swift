@@ -65,6 +65,8 @@ struct BrokerStorage: Sendable {
     let peerPositions: [PeerPosition]
     /// The cluster members that the previous process knew.
     let knownMembers: [KnownMember]
+    /// The restrictions that were stored at startup.
+    private let restrictions: Restrictions
     let membership: StoredMembership
     let directoryID: DataDirectoryID?
     /// The folders with retired data that existed at startup.
@@ -186,6 +188,7 @@ struct BrokerStorage: Sendable {
         var downtime = Downtime()
         var outages: Outages?
         var stoppedAt: UInt64 = 0
+        var restrictions: Restrictions = []
         var positions: [PeerPosition] = []
         var knownMembers: [KnownMember] = []
         var membership = StoredMembership()
@@ -210,6 +213,7 @@ struct BrokerStorage: Sendable {
                     (clock, downtime) = (stored.clock(resumingAt: now), stored.downtime(until: now))
                     stoppedAt = stored.monotonicMilliseconds
                 case Outages.settingName: outages = Outages(setting)
+                case Restrictions.settingName: restrictions = Restrictions(text: setting.value)
                 case KnownMember.settingName: knownMembers = KnownMember.read(setting)
                 case Self.sessionsName: use = SessionsUse(setting.value)
                 case Stored.Setting.incompleteMarkName: isIncomplete = true
@@ -233,6 +237,7 @@ struct BrokerStorage: Sendable {
         self.peerPositions = positions
         self.temporaryBans = temporaryBans
         self.knownMembers = knownMembers
+        self.restrictions = restrictions
         // A repaired database may have lost the sessions that this node had adopted. The member records are dropped, so
         // that the failed primary is not told to discard its own copies.
         if isIncomplete { membership.records = nil }
@@ -286,6 +291,12 @@ struct BrokerStorage: Sendable {
             )
             found.withLockedValue { $0 = corruption }
         }
+    }
+
+    /// Adds the stored restrictions to those that the node knows, and stores the result.
+    func merge(_ known: KnownRestrictions) {
+        known.add(self.restrictions)
+        if known.all != self.restrictions { self.submit(.put(.setting(known.all.setting))) }
     }
 
     /// Records that this process has loaded the sessions.

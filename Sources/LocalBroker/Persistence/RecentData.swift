@@ -10,7 +10,7 @@ struct RecentData {
     /// of a user, and loading deletes the rows of sessions that were not copied.
     private static let settingPrefixes: [String] = [
         DirectoryKey.settingPrefix, StoredClock.settingName, ReplicatedSettings.history, ReplicatedSettings.fingerprint,
-        ReplicatedSettings.owedRelease,
+        ReplicatedSettings.owedRelease, Restrictions.settingName,
     ]
 
     private let source: any Storage

@@ -50,7 +50,7 @@ public final class Console: Service {
     /// Creates a console for a node. Without a node, health checks report `starting` until you call `attach(_:)`.
     public init(_ node: ClusterNode? = nil, configuration: ConsoleConfiguration = ConsoleConfiguration()) {
         self.configuration = configuration
-        var access = ConsoleAccess(anonymous: { configuration.anonymousPolicy(for: node?.broker) })
+        var access = ConsoleAccess(anonymous: configuration.anonymous)
         for user in configuration.viewers { access.users.permissions[UserName(user)] = .view }
         for user in configuration.users { access.users.permissions[UserName(user)] = .operate }
         self.logins = ConsoleLogins(access)
@@ -63,9 +63,7 @@ public final class Console: Service {
 
     /// Sets the node that the console serves.
     public func attach(_ node: ClusterNode) {
-        let configuration: ConsoleConfiguration = self.configuration
         // The node's access rules must be in force before a request can reach it.
-        self.logins.access.withLock { $0.anonymous = { configuration.anonymousPolicy(for: node.broker) } }
         self.logins.attach(node)
         self.state.withLock { $0.node = node }
         self.warnAboutMissingUsers()

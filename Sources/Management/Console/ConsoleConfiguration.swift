@@ -3,7 +3,7 @@ public import Logging
 
 /// The listener and access settings of a `Console`.
 public struct ConsoleConfiguration: Sendable {
-    /// The address to listen on. Defaults to 127.0.0.1. See `anonymous` for access from other hosts.
+    /// The address to listen on. Defaults to 127.0.0.1.
     public var host = "127.0.0.1"
     /// The port to listen on. Defaults to 7948; 0 selects a free port.
     public var port = 7948
@@ -23,13 +23,10 @@ public struct ConsoleConfiguration: Sendable {
     public var caPEM: InMemoryPEM?
     /// The minimum TLS version for HTTPS clients. Defaults to TLS 1.2.
     public var minimumTLSVersion: BrokerConfiguration.Listener.TLSOptions.Version = .v12
-    /// The HTTP clients that need no credentials. Defaults to `.loopback`.
+    /// The HTTP clients that need no credentials. Defaults to `.nobody`. Health checks never need any.
     ///
-    /// Unless you assign this property, all clients need credentials if the broker restricts local MQTT clients.
-    public var anonymous = Anonymous.loopback {
-        didSet { self.isAnonymousSet = true }
-    }
-    private var isAnonymousSet: Bool = false
+    /// A proxy on this host that adds no forwarding header makes all of its clients appear as `.loopback`.
+    public var anonymous: Anonymous = .nobody
     /// A file of API tokens, which is reloaded when it changes.
     ///
     /// Each line has a permission, such as `metrics`, `view` or `operate`, then a space and a token.
@@ -50,12 +47,6 @@ public struct ConsoleConfiguration: Sendable {
     }
 
     public init() {}
-
-    /// The effective value of `anonymous`, which by default is never more open than the broker's listeners.
-    func anonymousPolicy(for broker: Broker?) -> Anonymous {
-        guard !self.isAnonymousSet, let broker, !broker.isOpenToLocalUsers else { return self.anonymous }
-        return .nobody
-    }
 
     /// The HTTP clients that are allowed without credentials.
     public enum Anonymous: String, Sendable, CaseIterable {

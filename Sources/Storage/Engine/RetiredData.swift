@@ -17,11 +17,12 @@ package enum RetiredData {
     private static let pendingName: String = "retiring"
     private static let recentName: String = "retiring-kept"
     private static let prefix: String = "retired-"
+    static let folderPrefixes: [String] = [Self.pendingName, Self.prefix]
     private static let contents: [String] =
         ["", "-wal", "-shm"].map { SQLiteStorage.fileName + $0 } + [ChangeFile.name, "copies"]
 
     package static func request(in directory: String) throws {
-        guard mkdir("\(directory)/\(Self.pendingName)", 0o750) == 0 || errno == EEXIST else {
+        guard mkdir("\(directory)/\(Self.pendingName)", 0o700) == 0 || errno == EEXIST else {
             throw SystemCallError.last
         }
         try DurableFile.syncDirectory(directory)

@@ -34,7 +34,7 @@ struct ForgetCommand: ParsableCommand {
         if let count: Int = try self.countBacklog(), count > 0 {
             warning =
                 "Sessions that only \(self.name.escaped) has lose their part of \(counted(count, "queued message")).\n"
-            if isatty(STDIN_FILENO) == 1 { try self.confirmation.require("\(warning)Forget it?") }
+            try self.confirmation.require("\(warning)Forget it?")
         }
         let response: ForgetRequest.Response = try self.options.send(
             ForgetRequest(name: self.name),

@@ -41,7 +41,9 @@ struct DefaultDataDirectory: Sendable {
                 attributes: [.posixPermissions: 0o700]
             )
         } catch {
-            throw .noDefaultData(reason: "cannot create the data directory \(self.path): \(plainDescription(of: error))")
+            throw .noDefaultData(
+                reason: "cannot create the data directory \(self.path): \(plainDescription(of: error))"
+            )
         }
         // A power failure could otherwise remove a new parent, with everything in it.
         if self.isNew { Self.parents(of: self.path).forEach(DurableFile.syncDirectoryIfPossible) }

@@ -129,7 +129,7 @@ struct NodeProcess {
         return console
     }
 
-    /// Prints the only line on standard output, which scripts wait for.
+    /// Prints the line on standard output that scripts wait for.
     private func printReady(_ node: ClusterNode, _ console: Console?) {
         var addresses = node.addresses
         addresses["console"] = HostPortText.of(console?.address)
@@ -143,6 +143,15 @@ struct NodeProcess {
         Output.write("ready name=\(node.name) \(fields)\n", to: STDOUT_FILENO)
     }
 
+    /// Prints a login link for somebody who is watching. A file or pipe never gets it, as it may be a log.
+    private func printLoginLink(_ console: Console?) {
+        guard isatty(STDOUT_FILENO) == 1, let link: String = console?.makeLink()?.address else { return }
+        Output.write(
+            "Web console: \(link)\nThis link logs in once; \"\(ProgramName.current) console\" prints another.\n",
+            to: STDOUT_FILENO
+        )
+    }
+
     private func serve(
         _ node: ClusterNode,
         _ control: ControlServer?,
@@ -154,6 +163,7 @@ struct NodeProcess {
         runOptions.onServing = {
             await self.defaultData?.logContents(of: node.broker, logger: self.logger)
             self.printReady(node, console)
+            self.printLoginLink(console)
             ServiceNotification.sendReady(logger: self.logger)
             watchdog?.watch(node.eventLoops)
         }

@@ -102,7 +102,9 @@ def test_forgetting_a_member_discards_and_counts_the_messages_in_its_outbox(clus
     holder, owner = survivor_without_replica(cluster, tmp_path, ports=FREE)
     send(holder, "parts", range(20))
     assert outbox(holder) == {owner.name: 20}
-    done = command("forget", owner.name, "--node", holder.name, folder=holder.control)
+    refused = command("forget", owner.name, "--node", holder.name, folder=holder.control)
+    assert refused.returncode == 1 and "--yes" in refused.stderr and outbox(holder) == {owner.name: 20}
+    done = command("forget", owner.name, "--yes", "--node", holder.name, folder=holder.control)
     assert done.returncode == 0 and "20 queued messages" in done.stdout
     until(lambda: not outbox(holder), "the outbox is empty")
     assert metrics(holder)['dunlin_link_dropped_total{reason="lost"}'] == 20

@@ -13,7 +13,7 @@ package struct FillingQueue: Sendable {
 /// The limits of a session's queue, and what happens when it reaches them.
 extension Shard {
     /// A queue this short always has room on the disk, so most messages skip the calculation.
-    private static let shortQueueBytes: Int = 16 << 10
+    static let shortQueueBytes: Int = 16 << 10
 
     private func isOnDisk(_ session: Session) -> Bool { self.limits.usesDisk && session.state.storedNumber != 0 }
 
@@ -79,7 +79,11 @@ extension Shard {
         guard let space: SpaceGuard = self.shared.storage?.space else { return false }
         // A share can grow by more than the space that is freed.
         return space.isCrowdedOut
-            || self.shared.abandoned.request(bytes: bytes / 2, disconnectedAt: disconnectedAt, now: self.nowMilliseconds)
+            || self.shared.abandoned.request(
+                bytes: bytes / 2,
+                disconnectedAt: disconnectedAt,
+                now: self.nowMilliseconds
+            )
     }
 
     /// Discards the expired messages of a full queue.

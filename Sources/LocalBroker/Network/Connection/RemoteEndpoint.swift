@@ -6,7 +6,7 @@ struct RemoteEndpoint {
     /// The socket's remote address, or the one that a proxy names.
     private(set) var address: SocketAddress?
     /// The address must not count as private: it was reported by a proxy that itself has a public address, or it is
-    /// that of a proxy which did not name its client.
+    /// that of a proxy which is not trusted or did not name its client.
     private(set) var isBehindPublicProxy: Bool = false
     /// The common name in the client's verified certificate, or its whole subject if the listener asks for that.
     private(set) var certificateName: String?
@@ -28,6 +28,10 @@ struct RemoteEndpoint {
     mutating func onForwarded(_ client: TrustedProxies.Client) {
         if client.isBehindPublicProxy || !client.isNamed { self.isBehindPublicProxy = true }
         self.address = client.address
+    }
+
+    mutating func onUntrustedProxy() {
+        self.isBehindPublicProxy = true
     }
 
     mutating func onHandshake(_ certificate: PeerCertificate?, usesWholeSubject: Bool) {

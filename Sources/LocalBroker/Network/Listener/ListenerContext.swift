@@ -94,7 +94,7 @@ final class ListenerContext: Sendable {
                 origins: self.origins,
                 shard: shard,
                 payloadMax: self.webSocketPayloadMax,
-                onHeaders: shard.shared.access.trustedProxies.isEmpty ? nil : { connection.onWebSocketRequest($0) }
+                onHeaders: { connection.onWebSocketRequest($0) }
             )
             try pipeline.addHandler(handler)
         }

@@ -103,7 +103,8 @@ struct SessionImport {
         let messages: SessionQueue
         do throws(BrokerRefusal) {
             messages = try SessionQueue(importing: all[first...].map(self.forwardable), self.shard.shared)
-            let limit: Int = policy.queueBytes ?? self.shard.shared.storage?.space?.queueBytesMax(isConnected: false) ?? 0
+            let limit: Int =
+                policy.queueBytes ?? self.shard.shared.storage?.space?.queueBytesMax(isConnected: false) ?? 0
             guard messages.byteCount + (self.existing?.state.queue.byteCount ?? 0) <= limit else {
                 throw .exceeds("the bridge's queue-size")
             }

@@ -107,6 +107,7 @@ public final class Broker: Sendable {
         let access = try AccessControl(configuration)
         let start = ClockReading.now
         let storage = try await BrokerStorage.open(configuration, at: start)
+        storage?.merge(access.restrictions)
         let count = configuration.shardCount
         let group = MultiThreadedEventLoopGroup(numberOfThreads: count)
         let loops = Array(group.makeIterator())
@@ -152,6 +153,7 @@ public final class Broker: Sendable {
             identity: storage?.identity ?? BrokerIdentity(configuration, nowMilliseconds: start.wallMilliseconds)
         )
         if !directoryKeys.isEmpty { await broker.directoryDidChange(directoryKeys) }
+        access.warnAboutMissingSettings()
         broker.periodicWork.add(
             .blocking(on: broker.linkLoop, every: Self.reloadInterval) { _ = shared.reloader.check(always: false) }
         )

@@ -1,7 +1,7 @@
 extension BrokerConfiguration {
     /// Whether every user of this host can connect without credentials, and no topic is restricted. Only then may
-    /// another interface, such as the web console, admit those users by default.
-    package var isOpenToLocalUsers: Bool {
+    /// the web console publish for users who have not logged in.
+    var isOpenToLocalUsers: Bool {
         guard self.access.aclFile == nil, self.access.authorizer == nil else { return false }
         guard !self.access.usesDirectory, self.access.service == nil else { return false }
         // An authenticator is asked first, and may refuse or restrict anonymous clients whatever the listener allows.
@@ -18,7 +18,8 @@ extension BrokerConfiguration {
     var mixesAnonymousClientsAndUsers: Bool {
         if let promotion = self.promotion { return promotion.mixesAnonymousClientsAndUsers }
         let hasLogins: Bool = self.listeners.contains {
-            self.access.checksCredentials(with: $0.passwordFile) || $0.tls.map { $0.clientCertificates != .none } == true
+            self.access.checksCredentials(with: $0.passwordFile)
+                || $0.tls.map { $0.clientCertificates != .none } == true
         }
         // An authenticator may admit anonymous clients whatever the listener allows.
         return self.access.authenticator != nil
@@ -45,10 +46,8 @@ extension Broker {
     /// See `BrokerConfiguration.isOpenToLocalUsers`.
     package var isOpenToLocalUsers: Bool {
         guard self.shared.configuration.isOpenToLocalUsers else { return false }
-        return !self.ignoresUsers || self.shared.configuration.isExplicitlyOpen
+        return self.shared.access.refusalOfOpenAccess == nil || self.shared.configuration.isExplicitlyOpen
     }
 
-    package var authenticatesClients: Bool {
-        self.shared.access.configuration.authenticates || self.shared.access.authenticatesSomeClients
-    }
+    package var authenticatesClients: Bool { Restrictions(self.shared.configuration).contains(.logins) }
 }

@@ -53,6 +53,11 @@ public struct AccessConfiguration: Sendable {
     /// Whether anything authenticates the clients of a listener that inherits the password file.
     var authenticates: Bool { self.checksCredentials(with: .inherited) }
 
+    /// Whether credentials may carry permissions that replace those of the ACL file.
+    var mayGrant: Bool {
+        self.jwt != nil || self.authenticator != nil || !self.enhancedAuthenticators.isEmpty || self.service != nil
+    }
+
     /// Whether anything authenticates the clients of a listener with this password file.
     func checksCredentials(with passwords: AccessFile) -> Bool {
         if passwords.resolved(self.passwordFile) != nil || self.usesDirectory || self.service != nil { return true }

@@ -6,6 +6,15 @@ import Synchronization
 extension AccessControl {
     static let ignoredUsers: String =
         "this node's data or cluster has users, but it cannot authenticate them (setting: --users, or --anonymous)"
+    static let missingRestrictions: String = """
+        this node's data or cluster has logins or an ACL, but its settings lack them; add them, or set --anonymous to \
+        admit clients without them
+        """
+
+    /// Why the node admits no client by default, although its settings have no logins; nil if it does admit them.
+    var refusalOfOpenAccess: String? {
+        self.directory.ignoresUsers ? Self.ignoredUsers : self.restrictions.areMissing ? Self.missingRestrictions : nil
+    }
 
     /// Whether the application authenticates or observes each connecting client, and so needs its details.
     var showsClients: Bool {
@@ -36,12 +45,22 @@ extension AccessControl {
         if let policy = policy ?? (self.authenticatesSomeClients ? .nobody : nil) {
             return Self.anonymousResult(request, policy)
         }
-        if self.directory.ignoresUsers { return .refused(.notAuthorized, "client refused: \(Self.ignoredUsers)") }
+        if let reason: String = self.refusalOfOpenAccess {
+            return .refused(.notAuthorized, "client refused: \(reason)")
+        }
         guard !self.allowsPublicAddresses, !request.isFromPrivateAddress else { return .anonymous }
         return .refused(
             .notAuthorized,
-            "client refused: connections from public addresses require authentication (setting: --allow-public)"
+            """
+            client refused: connections from public addresses require authentication (setting: --allow-public)\
+            \(Self.proxyAdvice(request))
+            """
         )
+    }
+
+    private static func proxyAdvice(_ request: AuthenticationRequest) -> String {
+        guard AddressRule.isPrivate(request.remoteAddress) else { return "" }
+        return "; the client came through a proxy that is public, or not trusted (setting: --ws-trusted-proxy)"
     }
 
     private static func anonymousResult(
@@ -61,6 +80,7 @@ extension AccessControl {
             return .refused(
                 .notAuthorized,
                 "client refused: anonymous access from public addresses is not allowed \(setting)"
+                    + Self.proxyAdvice(request)
             )
         case .nobody: return .refused(.notAuthorized, "client refused: anonymous access is not allowed \(setting)")
         }

@@ -19,6 +19,7 @@ final class AccessControl: Sendable {
     private let isSparkplugAware: Bool
     let listeners: ListenerAccess
     let directory: DirectoryAccess
+    let restrictions: KnownRestrictions
     let tokens: TokenVerifier?
     /// Whether clients from public addresses are accepted even though no authentication is configured.
     let allowsPublicAddresses: Bool
@@ -41,6 +42,7 @@ final class AccessControl: Sendable {
     /// with a complete `ClientInfo` when it connects. Set it before accepting clients.
     let keepsClientInfo = Atomic(false)
     private let hasWarnedAboutUsers = Atomic<Bool>(false)
+    private let hasWarnedAboutRestrictions: Atomic<Bool> = Atomic(false)
 
     /// Reads the files.
     ///
@@ -65,6 +67,7 @@ final class AccessControl: Sendable {
         }
         self.tokens = try TokenVerifier(configuration)
         self.directory = DirectoryAccess(hasUsers: access.usesDirectory, key: key)
+        self.restrictions = KnownRestrictions(configuration)
         self.configuration = access
         self.allowsPublicAddresses = configuration.allowsPublicAddresses
         self.listeners = listeners
@@ -143,7 +146,13 @@ final class AccessControl: Sendable {
         try? await self.pool?.shutdownGracefully()
     }
 
-    func warnAboutIgnoredUsers() {
+    /// Logs once for each cause that the node's settings restrict less than its data or cluster.
+    func warnAboutMissingSettings() {
+        guard self.directory.ignoresUsers else {
+            guard self.restrictions.areMissing, !self.hasWarnedAboutRestrictions.exchange(true, ordering: .relaxed)
+            else { return }
+            return self.logger.warning("refusing clients: \(Self.missingRestrictions)")
+        }
         guard !self.hasWarnedAboutUsers.exchange(true, ordering: .relaxed) else { return }
         self.logger.warning(
             """
@@ -155,14 +164,35 @@ final class AccessControl: Sendable {
 
     // MARK: Rules
 
-    /// Whether credentials may carry permissions that replace those of the ACL file.
-    var mayGrant: Bool {
-        self.configuration.jwt != nil || self.configuration.authenticator != nil
-            || !self.configuration.enhancedAuthenticators.isEmpty || self.configuration.service != nil
+    /// The rules for one client; nil if nothing restricts it.
+    ///
+    /// - Parameter credential: nil if the client is not connected.
+    func rules(
+        clientID: String,
+        userName: String?,
+        grant: TopicGrant?,
+        acl: AccessFile,
+        credential: AuthenticatedIdentity.Credential? = nil
+    ) -> TopicRules? {
+        if self.isGrantedNothing(userName, grant: grant, acl: acl, credential: credential) { return TopicRules() }
+        return self.indexedRules(clientID: clientID, userName: userName, grant: grant, acl: acl)
     }
 
-    /// The rules for one client; nil if nothing restricts it.
-    func rules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
+    /// Whether roles apply, but neither they nor anything else decides on a user's topics.
+    func isGrantedNothing(
+        _ userName: String?,
+        grant: TopicGrant?,
+        acl: AccessFile,
+        credential: AuthenticatedIdentity.Credential?
+    ) -> Bool {
+        guard self.directory.hasUsers, let userName, !userName.isEmpty, grant == nil,
+            acl.resolved(self.configuration.aclFile) == nil, self.configuration.authorizer == nil,
+            self.configuration.service == nil || credential ?? .service != .service
+        else { return false }
+        return self.directory.account(named: userName) == nil
+    }
+
+    private func indexedRules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
         var rules = self.compileRules(clientID: clientID, userName: userName, grant: grant, acl: acl)
         rules?.isSparkplugAware = self.isSparkplugAware
         rules?.buildIndex()
@@ -171,7 +201,7 @@ final class AccessControl: Sendable {
 
     private func compileRules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
         if let grant, let ordered: [OrderedRule] = grant.ordered {
-            let local: TopicRules? = self.rules(clientID: clientID, userName: userName, grant: nil, acl: acl)
+            let local: TopicRules? = self.indexedRules(clientID: clientID, userName: userName, grant: nil, acl: acl)
             var rules: TopicRules = local ?? TopicRules(allowsOthers: grant.defersToService)
             rules.ordered = OrderedRules(ordered, clientID: clientID, userName: userName)
             return rules

@@ -147,7 +147,7 @@ final class DirectoryAccess: Sendable {
         return self.account(named: user).map { self.lacksRole(of: $0) } ?? self.contents.read { $0.isEmpty }
     }
 
-    /// What a client's roles allow and deny; nil if roles do not apply to it.
+    /// What a client's roles allow and deny; nil if roles do not apply to it, as to a name without an account.
     func permissions(of account: DirectoryAccount?, userName: String?, clientID: String) -> DirectoryPermissions? {
         guard self.hasUsers, account != nil || (userName ?? "").isEmpty else { return nil }
         // Large roles are compiled outside the lock.

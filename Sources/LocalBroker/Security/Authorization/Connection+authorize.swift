@@ -205,7 +205,8 @@ extension Connection {
             clientID: access.clientID,
             userName: access.userName,
             grant: access.grant,
-            acl: self.aclFile
+            acl: self.aclFile,
+            credential: access.identity.credential
         )
         guard rules != access.rules else { return }
         self.login?.hasNewRules = true

@@ -59,7 +59,7 @@ extension Shard {
     private func rulesWhileOffline(_ session: Session) -> [TopicRules]? {
         let access = self.shared.access
         // Permissions that come with credentials are known only when the client reconnects.
-        guard session.feed == nil, !session.clientID.isReserved, !access.mayGrant else { return nil }
+        guard session.feed == nil, !session.clientID.isReserved, !access.configuration.mayGrant else { return nil }
         if access.directory.awaitsPermissions(of: session.state.userName?.text) { return nil }
         // The listener of a restored or migrated session is not known. The session queues the messages that any
         // listener's ACL allows, and the queue is filtered when the client reconnects.

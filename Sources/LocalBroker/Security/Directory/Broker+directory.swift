@@ -10,7 +10,12 @@ extension Broker {
     /// Stops admitting unauthenticated clients as soon as a member announces users, without waiting for their records.
     package func onUsersAnnounced() {
         guard self.shared.access.directory.onUsersAnnounced(), self.ignoresUsers else { return }
-        self.shared.access.warnAboutIgnoredUsers()
+        self.endOpenAccess()
+    }
+
+    /// Disconnects the clients that were admitted only because this node's settings restrict nobody.
+    func endOpenAccess() {
+        self.shared.access.warnAboutMissingSettings()
         let sweep = DirectorySweep(impact: DirectoryImpact(endsOpenAccess: true)) {}
         for mailbox in self.shared.mailboxes { mailbox.post(.command { sweep.start(on: $0) }) }
     }
@@ -36,7 +41,7 @@ extension Broker {
     package func directoryDidChange(_ keys: some Sequence<DirectoryKey>) async {
         let impact: DirectoryImpact = self.shared.access.directory.onChanged(keys)
         guard impact.affectsPermissions || impact.hasBans || impact.endsOpenAccess else { return }
-        if impact.endsOpenAccess { self.shared.access.warnAboutIgnoredUsers() }
+        if impact.endsOpenAccess { self.shared.access.warnAboutMissingSettings() }
         defer { self.shared.access.directory.onDeletionsApplied() }
         let remaining: NIOLockedValueBox<Int> = NIOLockedValueBox(self.shared.shardCount)
         _ = await self.shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in

@@ -43,9 +43,14 @@ final class DirectorySweep: Sendable {
         if self.impact.deletes(user) {
             connection.will = nil
             connection.revoke(Revocation(.badUserNameOrPassword, "the user was deleted"))
-        } else if self.impact.endsOpenAccess, user == nil, connection.isOpenByDefault {
+        } else if self.impact.endsOpenAccess, user == nil, connection.isOpenByDefault,
+            let reason: String = shared.access.refusalOfOpenAccess
+        {
             connection.will = nil
-            connection.revoke(Revocation(.notAuthorized, AccessControl.ignoredUsers))
+            connection.revoke(Revocation(.notAuthorized, reason))
+        } else if self.impact.endsOpenAccess, shared.access.restrictions.lackACL {
+            connection.will = nil
+            connection.revoke(Revocation(.notAuthorized, AccessControl.missingRestrictions))
         } else if self.impact.affectsPermissions(of: user) {
             steps = Self.stepsPerChange * (1 + (connection.session?.state.subscriptions.count ?? 0))
             let lock: Revocation? = shared.access.directory.lock(clientID: connection.clientID, userName: userName)

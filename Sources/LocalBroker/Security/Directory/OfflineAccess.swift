@@ -50,7 +50,7 @@ struct OfflineAccess: Sendable {
             // A grant may have allowed the topic. Grants are not stored, but they never override a denial, so only
             // denials are checked then. The pointer does not escape.
             return topic.withUnsafeBytes {
-                self.access.mayGrant ? !rules.denied.match($0) : rules.allowsPublish(to: $0)
+                self.access.configuration.mayGrant ? !rules.denied.match($0) : rules.allowsPublish(to: $0)
             }
         }
     }

@@ -74,8 +74,23 @@ extension Connection {
             clientID: clientID,
             userName: client.userName,
             grant: client.grant,
-            acl: self.aclFile
+            acl: self.aclFile,
+            credential: identity.credential
         )
+        if self.access.isGrantedNothing(
+            client.userName,
+            grant: client.grant,
+            acl: self.aclFile,
+            credential: identity.credential
+        ) {
+            self.log(
+                .warning,
+                """
+                client may use no topics: its user '\((client.userName ?? "").logged)' is not in the user directory; \
+                add or import the user, with a role
+                """
+            )
+        }
         var identity = identity
         if client.attachment != nil || self.access.keepsClientInfo.load(ordering: .relaxed) {
             identity.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
@@ -228,7 +243,8 @@ extension Connection {
                     clientID: access.clientID,
                     userName: client.userName,
                     grant: client.grant,
-                    acl: self.aclFile
+                    acl: self.aclFile,
+                    credential: identity.credential
                 )
             )
             self.scheduleIdleCheck()

@@ -52,6 +52,7 @@ final class Login {
     func start(data: [UInt8]?) {
         let claimedID: String? = self.listener.configuration.usesUserNameAsClientID ? nil : self.request.clientID
         if let ban: Revocation = self.ban(clientID: claimedID, userName: self.userName) { return self.refuse(ban) }
+        if self.access.restrictions.lackACL { return self.refuse(.notAuthorized, AccessControl.missingRestrictions) }
         if let tls = self.listener.tls?.options, tls.userNameFromCertificate, tls.clientCertificates == .required,
             self.request.certificateName == nil
         {

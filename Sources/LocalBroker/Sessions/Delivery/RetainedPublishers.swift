@@ -28,7 +28,7 @@ final class RetainedPublishers {
             return self.setPublisher(MessageView.importSource, userName: nil, of: &message)
         }
         guard access.configuration.checksRetainedSource, let session, !session.isApplication,
-            session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.mayGrant
+            session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.configuration.mayGrant
         else { return }
         var name: String = session.clientID.text
         if let listener: ListenerContext = session.listener {

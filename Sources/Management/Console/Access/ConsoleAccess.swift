@@ -5,8 +5,7 @@ import Support
 
 /// Authorizes a request by its token, its login or its source address.
 struct ConsoleAccess: Sendable {
-    /// Evaluated for each request, because the default policy changes when the cluster gets users.
-    var anonymous: @Sendable () -> ConsoleConfiguration.Anonymous
+    let anonymous: ConsoleConfiguration.Anonymous
     var tokens = ConsoleTokens()
     var sessions = ConsoleSessions()
     var users: ConsoleUsers = ConsoleUsers()
@@ -69,7 +68,10 @@ struct ConsoleAccess: Sendable {
         guard self.isTrusted(request.source), request.forwarding == nil else {
             throw ConsoleProblem(
                 .loginNeeded,
-                "Log in, or send a bearer token listed in console-token-file."
+                """
+                Log in with the link that '\(ProgramName.current) console' prints, or send a bearer token from \
+                '\(ProgramName.current) token' or console-token-file. See also console-anonymous.
+                """
             )
         }
         // Prevents DNS rebinding: a website can point its own name at this host, but not an IP address or a local name.
@@ -84,7 +86,7 @@ struct ConsoleAccess: Sendable {
 
     private func isTrusted(_ source: SocketAddress?) -> Bool {
         guard let source else { return false }
-        return switch self.anonymous() {
+        return switch self.anonymous {
         case .loopback: source.withIPBytes { AddressScope($0) } == .loopback
         case .private: AddressRule.isPrivate(source)
         case .nobody: false

@@ -16,6 +16,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case addressConflict = "address_conflict"
         case addressAtRisk = "address_at_risk"
         case usersIgnored = "users_ignored"
+        case restrictionsMissing = "restrictions_missing"
         case authServiceFailing = "auth_service_failing"
         case storageFailing = "storage_failing"
         case storageCorrupt = "storage_damaged"

@@ -42,6 +42,7 @@ package final class AlertMonitor: Sendable {
         }
         condition.isMemoryShort = node.broker.isMemoryShort
         condition.ignoresUsers = node.broker.ignoresUsers
+        condition.lacksRestrictions = node.broker.lacksRestrictions
         condition.serviceOutages = node.broker.authenticationOutages
         condition.retiredFolders = node.broker.retiredFolders.filter(FileManager.default.fileExists)
         condition.exceededBudgets = node.broker.exceededBudgets

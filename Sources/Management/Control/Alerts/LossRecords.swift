@@ -105,7 +105,8 @@ package struct LossRecords: Codable, Equatable, Sendable {
         case .sessionEnded:
             let sessions: String =
                 record.subject.isEmpty
-                ? "\(total) more \(total == 1 ? "session" : "sessions")" : "the session of client \(record.subject.logged)"
+                ? "\(total) more \(total == 1 ? "session" : "sessions")"
+                : "the session of client \(record.subject.logged)"
             return (
                 "ended \(sessions) to make room, after more than 30 days offline",
                 "If such clients are expected to return, add disk space or memory. Otherwise give them a session expiry."

@@ -35,6 +35,7 @@ struct NodeCondition: Sendable {
     var exceededBudgets: [String] = []
     var linkCertificateExpiry: Int?
     var ignoresUsers: Bool = false
+    var lacksRestrictions: Bool = false
     /// Why each authentication service is failing, keyed by the name of the setting that holds its URL.
     var serviceOutages: [String: String] = [:]
 
@@ -140,6 +141,14 @@ struct NodeCondition: Sendable {
                 "",
                 "Node \(self.name) runs without --users, so it ignores the users and roles of its data or cluster.",
                 "Restart it with --users and --data. It refuses unauthenticated clients unless --anonymous is set."
+            )
+        } else if self.lacksRestrictions {
+            report(
+                .restrictionsMissing,
+                .critical,
+                "",
+                "Node \(self.name) refuses clients, because it lacks the logins or ACL of its data or cluster.",
+                "Restart it with those settings, or with --anonymous to admit clients without them."
             )
         }
         for (setting, reason) in self.serviceOutages {

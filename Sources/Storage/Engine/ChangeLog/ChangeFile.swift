@@ -26,7 +26,7 @@ final class ChangeFile: Sendable {
     /// Creates the file and makes its name durable. Existing content is kept.
     static func create(in directory: String) throws(SystemCallError) -> ChangeFile {
         let path: String = Self.path(in: directory)
-        let descriptor: CInt = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o640)
+        let descriptor: CInt = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw SystemCallError.last }
         let file: ChangeFile = ChangeFile(descriptor: descriptor)
         do throws(SystemCallError) {

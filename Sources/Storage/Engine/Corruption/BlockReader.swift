@@ -77,7 +77,7 @@ final class BlockReader: Sendable {
 
     /// Writes a new, durable copy that has zeros in place of the unreadable blocks.
     func copy(to path: String) throws(SystemCallError) {
-        let target: CInt = openat(AT_FDCWD, path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o640)
+        let target: CInt = openat(AT_FDCWD, path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard target >= 0 else { throw SystemCallError.last }
         defer { close(target) }
         for offset in stride(from: 0, to: self.size, by: Self.blockBytes) {

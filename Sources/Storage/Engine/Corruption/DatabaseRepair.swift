@@ -23,7 +23,7 @@ struct DatabaseRepair: Sendable {
 
     /// Makes the next start repair the database. Returns false if the request cannot be stored.
     func request() -> Bool {
-        let file: CInt = open(self.requestPath, O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
+        let file: CInt = open(self.requestPath, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { return false }
         close(file)
         DurableFile.syncDirectoryIfPossible(self.directory)

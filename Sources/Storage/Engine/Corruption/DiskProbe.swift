@@ -14,7 +14,7 @@ package enum DiskProbe {
     /// Whether a new file can be written, synced and read. A full disk counts as working. This blocks.
     package static func succeeds(in directory: String) -> Bool {
         let path: String = "\(directory)/\(SQLiteStorage.fileName).probe"
-        let file: CInt = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o640)
+        let file: CInt = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { return WriteObstacle(errno) == .full }
         defer {
             close(file)

@@ -24,18 +24,19 @@ package final class DirectoryLock: Sendable {
 
     /// - Throws: `StorageError` if another process holds the lock or the directory cannot be used.
     init(_ directory: String) throws(StorageError) {
-        if mkdir(directory, 0o750) != 0, errno != EEXIST {
+        if mkdir(directory, 0o700) != 0, errno != EEXIST {
             throw .notUsable(path: directory, reason: Self.reason(errno, directory))
         }
         self.directory = directory
         self.state = Mutex(try Self.take(directory))
+        DataPrivacy.correct(directory)
         // Without this sync, a power loss could remove a new directory with everything in it.
         DurableFile.syncDirectoryIfPossible(directory + "/..")
     }
 
     private static func take(_ directory: String) throws(StorageError) -> State {
         let path = directory + "/lock"
-        var state = State(descriptor: open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o640))
+        var state = State(descriptor: open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600))
         if state.descriptor < 0 {
             let number = errno
             guard WriteObstacle(number) != nil else {

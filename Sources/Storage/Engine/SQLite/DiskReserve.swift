@@ -153,7 +153,7 @@ final class DiskReserve: Sendable {
     /// instead.
     private func allocate(_ bytes: Int) {
         #if os(Linux)
-        let file = open(self.path, O_RDWR | O_CREAT | O_CLOEXEC, 0o640)
+        let file = open(self.path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { return }
         _ = posix_fallocate(file, 0, off_t(bytes))
         close(file)

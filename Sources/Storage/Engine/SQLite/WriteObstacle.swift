@@ -44,7 +44,7 @@ enum WriteObstacle: Error, Equatable {
     /// has free space.
     static func find(in directory: String) -> WriteObstacle? {
         let path = "\(directory)/\(SQLiteStorage.fileName).room"
-        let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
+        let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { return WriteObstacle(errno) }
         defer {
             close(file)

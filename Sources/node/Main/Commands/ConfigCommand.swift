@@ -76,7 +76,9 @@ struct ConfigCommand: AsyncParsableCommand {
 
     private func checkSettings(_ invocation: Invocation, for account: Account?) async throws {
         // Another user's default data directory is not in this user's home.
-        let environment = invocation.environment.filter { account == nil || !["HOME", "XDG_STATE_HOME"].contains($0.key) }
+        let environment = invocation.environment.filter {
+            account == nil || !["HOME", "XDG_STATE_HOME"].contains($0.key)
+        }
         let settings = try Settings(arguments: invocation.arguments, environment: environment) { path in
             try PathAccess(to: path).perform { try ConfigurationFile.text(path) }
         }

@@ -51,6 +51,7 @@ final class DemoNode {
         var words = [ExternalCommand.ownPath, "--name", self.name, "--bind", Self.host]
         words += ["--data", "\(self.directory)/\(self.name)", "--control-socket", self.control.path]
         for listener in Self.listeners { words += ["--\(listener)-port", "\(self.ports[listener] ?? 0)"] }
+        words += ["--console-anonymous", "loopback"]
         for seed in seeds { words += ["--join", seed] }
         // Inherited settings could connect the demo to a real cluster, or make it report to a service manager.
         let environment = ProcessInfo.processInfo.environment.filter { name, _ in

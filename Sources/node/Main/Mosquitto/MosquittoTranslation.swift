@@ -6,6 +6,9 @@ import Support
 ///
 /// Comments never quote the values of unknown options or credentials, which may be passwords.
 struct MosquittoTranslation {
+    /// How a converted file begins.
+    static let heading: String = "# Dunlin configuration, generated from"
+
     /// The most listeners that are converted. It exceeds a node's limit, so that the operator can remove the surplus
     /// from the result.
     private static let listenersMax: Int = 2 * ListedListener.countMax
@@ -104,7 +107,7 @@ struct MosquittoTranslation {
     var disabledBridgeCount: Int { self.bridges.count { !$0.obstacles.isEmpty } }
 
     var yaml: String {
-        var lines = ["# Dunlin configuration, generated from \(self.path.escaped).", ""] + self.node.lines
+        var lines = ["\(Self.heading) \(self.path.escaped).", ""] + self.node.lines
         let isEmpty = self.closedCount == self.listeners.count
         lines += ["", ListedListener.key + (isEmpty ? ": []  # delete the brackets when you enable a listener" : ":")]
         for listener in self.listeners {

@@ -57,7 +57,12 @@ struct AccessOptions: OptionsWithTraits {
     @Option(help: ArgumentHelp("JWT claim that contains the user name.", valueName: "name"))
     var jwtUserClaim = JWTConfiguration().userClaim
 
-    @Option(help: ArgumentHelp("Required JWT audience (aud claim).", valueName: "text"))
+    @Option(
+        help: ArgumentHelp(
+            "Required JWT audience (aud claim). Without it, tokens with an audience are refused.",
+            valueName: "text"
+        )
+    )
     var jwtAudience: String?
 
     @Option(help: ArgumentHelp("Required JWT issuer (iss claim).", valueName: "text"))

@@ -29,11 +29,11 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Clients allowed to use the web console, API and metrics without credentials. (default: loopback if all local users have unrestricted MQTT access, otherwise nobody)",
+            "Clients allowed to use the web console, API and metrics without credentials.",
             valueName: "who"
         )
     )
-    var consoleAnonymous: ConsoleConfiguration.Anonymous?
+    var consoleAnonymous: ConsoleConfiguration.Anonymous = ConsoleConfiguration().anonymous
 
     @Option(
         help: ArgumentHelp(
@@ -69,11 +69,7 @@ extension NodeOptions {
         var configuration = ConsoleConfiguration()
         configuration.port = port
         configuration.host = self.consoleHost
-        // Otherwise `anonymous` stays unset, so that the console's default policy can react to users that are added
-        // while the node runs.
-        if self.console.consoleAnonymous != nil || self.consoleAnonymous == .nobody {
-            configuration.anonymous = self.consoleAnonymous
-        }
+        configuration.anonymous = self.console.consoleAnonymous
         configuration.tokenFile = self.console.consoleTokenFile?.path
         configuration.certificateFile = self.tls.tlsCert?.path
         configuration.privateKeyFile = self.tls.tlsKey?.path
@@ -100,17 +96,6 @@ extension NodeOptions {
             address.withIPBytes({ AddressScope($0) }) == .loopback
         else { return "127.0.0.1" }
         return host
-    }
-
-    /// By default, the console allows anonymous local access only if MQTT does, so that it reveals nothing more.
-    var consoleAnonymous: ConsoleConfiguration.Anonymous {
-        if let anonymous = self.console.consoleAnonymous { return anonymous }
-        guard self.access.service.authUrl == nil else { return .nobody }
-        let isOpen = self.access.effectiveAnonymous(certificatesAreRequired: self.requiresCertificates) != .nobody
-        var broker: BrokerConfiguration = BrokerConfiguration()
-        broker.listeners = self.brokerListeners(anyAddress: "0.0.0.0")
-        self.access.apply(to: &broker)
-        return isOpen && broker.isOpenToLocalUsers ? .loopback : .nobody
     }
 
     /// Earlier releases had no console port, so the default gives way to any other port that is set to the same number.

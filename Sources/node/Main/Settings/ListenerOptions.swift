@@ -27,7 +27,12 @@ struct MQTTListenerOptions: OptionsWithTraits {
     @Option(help: ArgumentHelp("Port for MQTT over TCP; 0 picks a free port, off disables it.", valueName: "port"))
     var mqttPort = Port.number(1883)
 
-    @Option(help: ArgumentHelp("Address of the TCP listener. Overrides --bind.", valueName: "addr"))
+    @Option(
+        help: ArgumentHelp(
+            "Address of the TCP listener. Overrides --bind. WebSocket and unconfigured cluster ports follow it.",
+            valueName: "addr"
+        )
+    )
     var mqttBind: BindAddress?
 
     @Option(
@@ -105,7 +110,12 @@ struct WSListenerOptions: OptionsWithTraits {
     )
     var wsPort = Port.number(8083)
 
-    @Option(help: ArgumentHelp("Address of the WebSocket listener. Overrides --bind.", valueName: "addr"))
+    @Option(
+        help: ArgumentHelp(
+            "Address of the WebSocket listener. (default: the narrower of --mqtt-bind and --bind)",
+            valueName: "addr"
+        )
+    )
     var wsBind: BindAddress?
 
     @Option(
@@ -166,7 +176,12 @@ struct WSSListenerOptions: OptionsWithTraits {
     )
     var wssPort: Port?
 
-    @Option(help: ArgumentHelp("Address of the secure WebSocket listener. Overrides --bind.", valueName: "addr"))
+    @Option(
+        help: ArgumentHelp(
+            "Address of the secure WebSocket listener. (default: the narrower of --mqtts-bind and --bind)",
+            valueName: "addr"
+        )
+    )
     var wssBind: BindAddress?
 
     @Option(

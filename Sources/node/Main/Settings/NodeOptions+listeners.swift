@@ -3,9 +3,33 @@ import DunlinClientCommands
 import Support
 
 extension NodeOptions {
-    /// The listeners that have flags.
+    /// The listeners that have flags. WebSocket is on by default, and must not be more exposed than plain MQTT.
     var flagListeners: [ListenerSettings] {
-        [self.mqttListener.settings, self.mqttsListener.settings, self.wsListener.settings, self.wssListener.settings]
+        var (ws, wss): (ListenerSettings, ListenerSettings) = (self.wsListener.settings, self.wssListener.settings)
+        ws.bind = ws.bind ?? self.confining(self.mqttListener.mqttBind)
+        wss.bind = wss.bind ?? self.confining(self.mqttsListener.mqttsBind)
+        return [self.mqttListener.settings, self.mqttsListener.settings, ws, wss]
+    }
+
+    /// Returns a listener's address if fewer hosts can reach it than can reach `--bind`.
+    private func confining(_ address: BindAddress?) -> BindAddress? {
+        func reach(_ host: String?) -> Int {
+            guard let host, !["0.0.0.0", "::"].contains(host) else { return 2 }
+            return ClusterNodeConfiguration.isLoopback(host) ? 0 : 1
+        }
+        return reach(address?.host) < reach(self.addresses.bind?.host) ? address : nil
+    }
+
+    /// The address to which the operator has confined the clients, if any.
+    var clientHost: String? {
+        if let host: String = self.confining(self.mqttListener.mqttBind)?.host {
+            // The cluster ports cannot listen on a network interface by its name.
+            return HostNetwork.literal(host) == nil ? "127.0.0.1" : host
+        }
+        let isLocal: Bool = self.enabledListeners.allSatisfy {
+            $0.listed?.socket != nil || $0.bind.map { ClusterNodeConfiguration.isLoopback($0.host) } == true
+        }
+        return isLocal && !self.enabledListeners.isEmpty ? "127.0.0.1" : nil
     }
 
     /// The listeners for MQTT clients, in the order of the `ready` line.

@@ -10,12 +10,14 @@ extension NodeOptions {
         node.broker = self.brokerConfiguration
         node.name = self.cluster.name
         node.bindHost = self.addresses.bind?.host
+        node.clientHost = self.clientHost
         node.advertise = self.addresses.advertise?.text
         node.gossipPort = self.addresses.gossipPort.value
         node.linkPort = self.addresses.linkPort.value
         node.clusterKeyFile = self.cluster.clusterKeyFile?.path
         node.clusterSecret = self.cluster.clusterSecret?.text
         node.linkCertificates = self.cluster.linkCertificates
+        node.allowsUnprotectedCluster = self.cluster.unprotectedCluster
         node.gossipLabel = self.cluster.gossipLabel
         node.gossipPace = self.cluster.gossipProfile
         node.gossipPacketBytes = self.cluster.gossipMtu

@@ -59,7 +59,9 @@ struct NodeOptions: ParsableArguments {
         if self.addresses.gossipPort != .off, self.addresses.linkPort == .off {
             conflicts.append("users needs cluster links: set link-port, or set gossip-port to off for a single node")
         }
-        if self.addresses.gossipPort != .off, !self.cluster.hasKey, self.cluster.linkCertificates == nil {
+        if self.addresses.gossipPort != .off, !self.cluster.hasKey, self.cluster.linkCertificates == nil,
+            self.cluster.unprotectedCluster || !self.cluster.join.isEmpty
+        {
             conflicts.append(
                 """
                 users needs authenticated cluster links: set cluster-secret, cluster-key-file or link-tls-cert, or set \
@@ -89,10 +91,10 @@ struct NodeOptions: ParsableArguments {
         var effectiveDefaults = ["anonymous": anonymous.rawValue]
         for settings in self.flagListeners {
             effectiveDefaults["\(settings.name)-port"] = self.port(settings).defaultValueDescription
+            effectiveDefaults["\(settings.name)-bind"] = settings.bind?.host
         }
         effectiveDefaults["console-port"] = self.consolePort.defaultValueDescription
         effectiveDefaults["console-bind"] = self.consoleHost
-        effectiveDefaults["console-anonymous"] = self.consoleAnonymous.rawValue
         let hasLinks: Bool = self.addresses.gossipPort != .off && self.addresses.linkPort != .off
         let replicates: Bool = self.storage.directory != nil || !self.cluster.join.isEmpty
         effectiveDefaults["replicas"] = hasLinks && replicates ? "1" : "0"
@@ -150,7 +152,8 @@ struct ClusterOptions: OptionsWithTraits {
     var join: [HostPort] = []
 
     @Option(
-        help: "Node name, unique within the cluster. (default: the name stored in --data, otherwise the host name)",
+        help:
+            "Node name, unique within the cluster. It also selects the default data directory. (default: the name stored in --data, otherwise the host name)",
         transform: PlainName.node
     )
     var name: String?
@@ -170,6 +173,13 @@ struct ClusterOptions: OptionsWithTraits {
         )
     )
     var clusterSecret: SecretText?
+
+    @Flag(
+        inversion: .prefixedNo,
+        help:
+            "Open the cluster ports without a key although clients have logins or an ACL. Any private host can then bypass both."
+    )
+    var unprotectedCluster: Bool = false
 
     @Option(help: ArgumentHelp("Certificate chain for cluster links (PEM).", valueName: "file"))
     var linkTlsCert: FilePath?

@@ -58,6 +58,10 @@ struct Settings {
             merged += ports.filter { winners[$0] == nil }.map { "--\($0)=off" }
         }
         self.options = try NodeOptions.parse(merged)
+        // An operator who closes plain MQTT does not expect it to stay available over WebSocket.
+        if self.options.mqttListener.mqttPort == .off, !winners.keys.contains(where: { $0.hasPrefix("ws-") }) {
+            self.options.wsListener.wsPort = .off
+        }
         self.options.listed = list?.listeners ?? []
         self.options.storage.defaultDirectory = DataLocation.defaultPath(
             node: self.options.cluster.name ?? ClusterNode.defaultName(bind: self.options.addresses.bind?.host),

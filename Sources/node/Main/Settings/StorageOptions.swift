@@ -72,7 +72,9 @@ struct StorageOptions: OptionsWithTraits {
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
         guard self.directory == nil else { return [] }
-        guard self.data == .off else { return ["this user has no home directory for the data: \(DataLocation.choices)"] }
+        guard self.data == .off else {
+            return ["this user has no home directory for the data: \(DataLocation.choices)"]
+        }
         return ["sync", "write-delay", "queue-memory", "refusal-delay"].filter(given.contains).map {
             "\($0) has no effect without a data directory, but data is off: remove one of the two settings"
         }

@@ -31,8 +31,8 @@ struct ConvertedSettings {
         self.yaml = SettingsText(translation.yaml)
         // The service has its own data directory, and logs to the journal.
         for key in ["data", "log-file"] { self.yaml.setLine("\(key):", to: nil) }
-        if let text: String = try SiteLayout.text(layout.environmentFile), !SettingsText(text).hasOnlyComments {
-            self.environment = SettingsText(text)
+        if let text: String = try SiteLayout.text(layout.environmentFile), !SettingsText(text).isSample {
+            self.environment = SettingsText(text).opened
         }
         for (key, values) in given.sorted(by: { $0.key < $1.key }) {
             self.environment.setVariable(key, to: values.joined(separator: ","))

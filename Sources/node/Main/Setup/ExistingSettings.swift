@@ -17,15 +17,19 @@ struct ExistingSettings: EditableSettings {
     private let current: Settings
     private let path: String
     private let originalText: String
+    /// The settings that the package has made, and that are removed.
+    private let packaged: [String]
     private var yaml: SettingsText
     private var environment: SettingsText
     /// The new values by key. An empty array removes the setting.
     private var changes: [String: [String]] = [:]
 
-    /// - Returns: nil if the host has no settings yet, apart from `SettingsText.hostKeys`, logging and the control
-    ///   socket.
+    /// - Returns: nil if the host has no settings yet, apart from `SettingsText.hostKeys`, logging, the control socket
+    ///   and those of the package.
     init?(_ current: Settings, _ layout: SiteLayout) throws {
-        let neutral = SettingsText.hostKeys + ["control-socket", "log-level", "log-format", "log-file"]
+        let environment = SettingsText(try SiteLayout.text(layout.environmentFile) ?? "")
+        let packaged: [String] = environment.isConfined ? ["mqtt-bind"] : []
+        let neutral = SettingsText.hostKeys + packaged + ["control-socket", "log-level", "log-format", "log-file"]
         guard current.sources.keys.contains(where: { !neutral.contains($0) }) else { return nil }
         let path = current.options.config?.path ?? layout.settingsFile
         let text = try current.options.config.flatMap { _ in try SiteLayout.text(path) }
@@ -33,15 +37,18 @@ struct ExistingSettings: EditableSettings {
         guard text != nil || current.options.config == nil else { return nil }
         (self.current, self.path, self.yaml) = (current, path, SettingsText(text ?? ""))
         self.originalText = text ?? ""
-        self.environment = SettingsText(try SiteLayout.text(layout.environmentFile) ?? "")
+        self.environment = environment.opened
+        self.packaged = packaged
     }
 
+    /// Whether the settings file was converted from mosquitto's.
+    var isConverted: Bool { self.originalText.hasPrefix(MosquittoTranslation.heading) }
+
     mutating func set(_ key: String, to values: [String]) {
-        guard
+        let isChange: Bool =
             values.isEmpty
-                ? self.current.sources[key] != nil : self.current.given(key) != values.joined(separator: ", ")
-        else { return }
-        self.changes[key] = values
+            ? self.current.sources[key] != nil : self.current.given(key) != values.joined(separator: ", ")
+        self.changes[key] = isChange || self.packaged.contains(key) ? values : nil
     }
 
     /// Replaces this host's previous address in the settings that name where to listen.
@@ -99,7 +106,9 @@ struct ExistingSettings: EditableSettings {
     /// Checks that the edits have worked. They change whole lines, which is not enough for every form of YAML, nor for
     /// settings in the systemd unit.
     private func verify(_ new: Settings, _ changes: [String: [String]]) throws(SetupError) {
-        let lost = self.current.sources.keys.filter { changes[$0] == nil && new.sources[$0] == nil }
+        let lost = self.current.sources.keys.filter {
+            changes[$0] == nil && new.sources[$0] == nil && !self.packaged.contains($0)
+        }
         let remaining = changes.keys.filter { key in
             changes[key] == [] ? new.sources[key] != nil : self.current.sources[key] == .commandLine
         }

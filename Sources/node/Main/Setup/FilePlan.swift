@@ -48,9 +48,7 @@ struct FilePlan {
     mutating func add(_ path: String, _ content: [UInt8], _ access: Access = .nodeReads) throws(SetupError) {
         var change: Change = .create
         if let old: [UInt8] = try SiteLayout.readIfPresent(path) {
-            // The package installs a dunlin.env that has only comments.
-            let isSample: Bool =
-                path == self.layout.environmentFile && SettingsText(FileText.decode(old)).hasOnlyComments
+            let isSample: Bool = path == self.layout.environmentFile && SettingsText(FileText.decode(old)).isSample
             change = old == content ? .keep : isSample ? .create : .replace
         }
         self.files.removeAll { $0.path == path }
@@ -117,21 +115,21 @@ struct FilePlan {
             report("\(file.change)\t\(file.path)")
         }
         guard !isDryRun else { return report("This was a dry run. Nothing was changed.") }
-        let certificate = self.layout.path(SiteCA.certificateName)
-        if self.layout.service != nil, self.files.contains(where: { $0.path == certificate }) {
-            self.publishCA()
-        }
+        if let copy: String = self.layout.publicCAFile { try self.publishCA(at: copy) }
     }
 
-    /// Lets every user read the CA's certificate, unless that would expose another file that relies on the directory's mode.
-    private func publishCA() {
-        let directory = self.layout.directory
+    /// Lets every user read a copy of the CA's certificate. The settings directory stays closed to them, because files
+    /// that are added later rely on its mode.
+    private func publishCA(at path: String) throws(SetupError) {
+        guard let certificate = try SiteLayout.readIfPresent(self.layout.path(SiteCA.certificateName)) else { return }
         var status = stat()
-        guard let names = try? FileManager.default.contentsOfDirectory(atPath: directory) else { return }
-        for name in names where !name.hasPrefix(SiteCA.certificateName) {
-            guard lstat("\(directory)/\(name)", &status) == 0, status.st_mode & S_IRWXO == 0 else { return }
+        if stat(self.layout.directory, &status) == 0 { chmod(self.layout.directory, status.st_mode & 0o7770) }
+        guard try SiteLayout.readIfPresent(path) != certificate else { return }
+        do {
+            try self.write(File(path: path, content: certificate, access: .everybody, change: .create))
+        } catch {
+            throw SetupError("cannot write \(path): \(error); correct that and repeat the command")
         }
-        if stat(directory, &status) == 0 { chmod(directory, status.st_mode & 0o7777 | S_IXOTH) }
     }
 
     private func write(_ file: File) throws {

@@ -21,7 +21,8 @@ struct InitCommand: AsyncParsableCommand {
             Writes the settings, a cluster key, a certificate authority (CA), this host's certificate and, for a virtual \
             address, keepalived.conf. Then starts the services. Add the other hosts with "invite" and "join".
 
-            On a configured host, it changes only what the flags name. It shows the difference, and applies it with --force.
+            On a host that it has set up, or that has logins and TLS, it changes only what the flags name. On a host with \
+            other settings, it adds those that secure it. It shows the difference, and applies it with --force.
 
             With --from, it replaces this host's mosquitto instead, and keeps its settings, users, sessions and messages.
 
@@ -107,7 +108,11 @@ struct InitCommand: AsyncParsableCommand {
         let change = try SiteChange(layout, hosts: self.allHosts, self.certificates, given: given)
         let services = SiteServices(layout: layout, settings: try change.plan.settings())
         if !change.isNew {
-            report("This host has settings, so only those that the flags name are changed.")
+            report(
+                change.security == nil
+                    ? "This host has settings, so only those that the flags name are changed."
+                    : "This host has settings, but lacks logins or TLS. Those of a secured site are added to them."
+            )
             try change.plan.showDifferences()
         }
         try change.plan.apply(force: self.setup.force, isDryRun: self.setup.dryRun)
@@ -157,7 +162,7 @@ struct InitCommand: AsyncParsableCommand {
 
     private func printNextSteps(_ services: SiteServices, _ change: SiteChange) throws {
         let program: String = ProgramName.current
-        let ca: String = services.layout.path(SiteCA.certificateName)
+        let ca: String = services.layout.publicCAFile ?? services.layout.path(SiteCA.certificateName)
         let own = try change.ownAddress ?? HostNetwork().addresses.first ?? "localhost"
         if !change.otherHosts.isEmpty {
             let option: String = self.setup.directory == nil ? "" : " --directory \(services.layout.directory)"
@@ -172,9 +177,9 @@ struct InitCommand: AsyncParsableCommand {
                 )
             }
         }
-        guard change.isNew else { return }
         let hasCA = change.hasCA
-        if hasCA { report("\nClients need the CA certificate \(ca).") }
+        if hasCA, change.isNew || change.security != nil { report("\nClients need the CA certificate \(ca).") }
+        guard change.isNew || change.security?.needsUsers == true else { return }
         let server: String =
             "-h \(change.virtualAddress ?? own) -p \(services.settings.value(of: "mqtts-port") ?? "8883")"
         report(

@@ -49,6 +49,8 @@ struct InitialSettings: EditableSettings {
         ]
     }
 
+    var settings: [(key: String, values: [String])] { self.sections.flatMap(\.settings) }
+
     static func joinList(_ hosts: [String]) -> [String] { hosts.map { $0.contains(":") ? "[\($0)]" : $0 } }
 
     mutating func set(_ key: String, to values: [String]) {
@@ -71,7 +73,7 @@ struct InitialSettings: EditableSettings {
     func add(to plan: inout FilePlan, host: [String: String]) throws {
         try plan.add(plan.layout.settingsFile, self.text)
         let present = try SiteLayout.text(plan.layout.environmentFile).flatMap {
-            SettingsText($0).hasOnlyComments ? nil : $0
+            SettingsText($0).isSample ? nil : SettingsText($0).opened.text
         }
         let zone = ServiceUnit.variables(inFile: present ?? "")[EnvironmentSettings.variable("zone")]
         try plan.addEnvironment(host.merging(zone.map { ["zone": $0] } ?? [:]) { given, _ in given }, to: present)

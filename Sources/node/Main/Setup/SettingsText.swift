@@ -5,6 +5,12 @@ struct SettingsText {
     /// The settings that an invitation does not pass on to another host.
     static let hostKeys: [String] = ["name", "zone", "advertise", "data"]
 
+    /// The comment distinguishes the package's setting from the same one by an operator.
+    private static let confinement: [String] = [
+        "# A new installation serves only this host. \"dunlin init\" removes the next line; so can you, to serve others.",
+        "DUNLIN_MQTT_BIND=127.0.0.1",
+    ]
+
     private(set) var lines: [String]
 
     init(_ text: String) {
@@ -15,6 +21,18 @@ struct SettingsText {
     var text: String { self.lines.map { $0 + "\n" }.joined() }
 
     var hasOnlyComments: Bool { self.lines.allSatisfy { ($0.first { !$0.isWhitespace } ?? "#") == "#" } }
+
+    /// Whether this is an environment file as the package installs it.
+    var isSample: Bool { self.opened.hasOnlyComments }
+
+    /// The environment file without the lines by which the package confines a new installation to its host.
+    var opened: SettingsText {
+        var text: SettingsText = self
+        text.lines.replace(Self.confinement, with: [])
+        return text
+    }
+
+    var isConfined: Bool { self.lines.contains(Self.confinement) }
 
     /// Sets a variable in an environment file, or removes it.
     mutating func setVariable(_ key: String, to value: String?) {

@@ -14,6 +14,8 @@ struct SiteChange {
     /// The site's CA has issued the host's certificate.
     private(set) var hasCA: Bool = false
     var isNew: Bool { self.existing == nil }
+    /// Nil if the host is new, or is a site already.
+    let security: HostSecurity?
 
     private let layout: SiteLayout
     private let network: HostNetwork
@@ -30,6 +32,7 @@ struct SiteChange {
         let (network, current) = (try HostNetwork(), try layout.invocation().settings())
         let existing = try ExistingSettings(current, layout)
         (self.network, self.current, self.existing) = (network, current, existing)
+        self.security = HostSecurity(current, existing, layout)
         let known = existing == nil ? [] : current.options.cluster.join.map(\.host)
         let advertised = current.options.addresses.advertise?.host
         self.previousAddress = known.first { $0 == advertised } ?? known.first(where: network.has)
@@ -93,7 +96,9 @@ struct SiteChange {
         let path = self.layout.path("server.pem")
         let (installed, text) = (try SiteCA.installed(in: self.layout), try SiteLayout.text(path) ?? "")
         let hasOwnCA = try SiteLayout.text(self.layout.path(SiteCA.certificateName)) != nil
-        guard self.isNew || hasOwnCA && self.current.given("tls-cert") == path && installed?.hasIssued(text) != false
+        guard
+            self.isNew || self.security?.needsCertificate == true
+                || hasOwnCA && self.current.given("tls-cert") == path && installed?.hasIssued(text) != false
         else {
             if options.isAnyGiven { throw SiteCA.notIssued(in: self.layout) }
             return try self.warnOfUncoveredAddress()
@@ -148,6 +153,8 @@ struct SiteChange {
             if let old = self.previousAddress { moved[old] = self.ownAddress }
             if let old = previousVirtualAddress { moved[old] = self.virtualAddress }
             existing.replaceAddresses(moved)
+            for (key, values) in self.security?.additions ?? [] { existing.set(key, to: values) }
+            if self.security?.needsClusterKey == true { try self.addClusterKey() }
             try self.addCluster(to: &existing)
             settings = existing
         } else {
@@ -162,6 +169,7 @@ struct SiteChange {
             settings.set("uplink-health-topic", to: [(self.given["uplink-prefix"]?.first ?? "\(id)/") + "health"])
         }
         try settings.add(to: &self.plan, host: host)
+        try self.security?.requireSecured(self.plan.settings(), flags: Set(self.given.keys))
     }
 
     /// Adds the join list, cluster key and replica settings that `--hosts` requires on a configured host.
@@ -175,9 +183,9 @@ struct SiteChange {
         }
         guard !self.hosts.isEmpty else { return }
         settings.set("join", to: self.otherHosts.isEmpty ? [] : InitialSettings.joinList(self.hosts))
-        guard !self.otherHosts.isEmpty, cluster.join.isEmpty else { return }
+        guard !self.otherHosts.isEmpty else { return }
         for key in ["gossip-port", "link-port"] where self.current.given(key) == "off" { settings.set(key, to: []) }
-        if self.current.sources["replicas"] == nil { settings.set("replicas", to: ["1"]) }
+        if cluster.join.isEmpty, self.current.sources["replicas"] == nil { settings.set("replicas", to: ["1"]) }
         guard !cluster.hasKey, cluster.linkCertificates == nil else { return }
         try self.addClusterKey()
         settings.set("cluster-key-file", to: [self.layout.clusterKeyFile])

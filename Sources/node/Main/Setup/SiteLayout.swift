@@ -28,6 +28,8 @@ struct SiteLayout {
     var environmentFile: String { self.path("dunlin.env") }
     /// The cluster key file. It is in the data directory, because the node rewrites it during a key rotation.
     var clusterKeyFile: String { "\(self.dataDirectory)/\(Self.clusterKeyName)" }
+    /// A copy of the CA's certificate that every user can read; nil without a service.
+    var publicCAFile: String? { self.service.map { _ in "/etc/dunlin-ca.pem" } }
     /// Nil if the node runs as the current user.
     var account: Account? { self.service == nil ? nil : Account(named: Account.serviceName) }
     var hasSystemd: Bool { self.service != nil && access("/run/systemd/system", F_OK) == 0 }

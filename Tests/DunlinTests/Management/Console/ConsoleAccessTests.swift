@@ -18,7 +18,7 @@ struct ConsoleAccessTests {
     ) throws -> ConsoleProblem.Kind? {
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/metrics", headers: HTTPHeaders(headers))
         let request = try #require(ConsoleRequest(head, from: try SocketAddress(ipAddress: address, port: 40_000)))
-        var access = ConsoleAccess(anonymous: { anonymous })
+        var access = ConsoleAccess(anonymous: anonymous)
         access.tokens = try ConsoleTokens("metrics \(Self.token)\n")
         do throws(ConsoleProblem) {
             try access.require(.metrics, request)
@@ -102,7 +102,7 @@ struct ConsoleAccessTests {
     func logins() async throws {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)
-        var access = ConsoleAccess(anonymous: { .nobody })
+        var access = ConsoleAccess(anonymous: .nobody)
         access.users.permissions = [UserName("ann"): .view]
         access.users.passwords = try PasswordFile("").setting(user: "ann", hash: hash).setting(
             user: "device",

@@ -81,7 +81,7 @@ struct ConsoleLoginTests {
             _ = try shared.update { try $0.apply(change, now: 1, using: &generator) }
         }
         try apply(.addUser(name: "ann", user: DirectoryUser(passwordHash: hash.description)))
-        var access = ConsoleAccess(anonymous: { .nobody })
+        var access = ConsoleAccess(anonymous: .nobody)
         access.users = ConsoleUsers(permissions: [UserName("ann"): .operate], directory: shared, usesDirectory: true)
         let login = ConsoleLogin(user: "ann", password: "secret")
         let found = try #require(await login.check(access))

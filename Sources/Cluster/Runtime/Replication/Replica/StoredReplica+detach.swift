@@ -33,7 +33,7 @@ extension StoredReplica {
                 try FileManager.default.createDirectory(
                     atPath: folder,
                     withIntermediateDirectories: true,
-                    attributes: [.posixPermissions: 0o750 as UInt]
+                    attributes: [.posixPermissions: 0o700 as UInt]
                 )
                 if old != new { try FileManager.default.moveItem(atPath: old, toPath: new) }
                 Self.syncPath(to: new)

@@ -105,7 +105,7 @@ struct StoredReplica: Sendable {
         try FileManager.default.createDirectory(
             atPath: directory,
             withIntermediateDirectories: true,
-            attributes: [.posixPermissions: 0o750 as UInt]
+            attributes: [.posixPermissions: 0o700 as UInt]
         )
         Self.syncPath(to: directory)
         do {

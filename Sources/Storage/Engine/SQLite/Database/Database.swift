@@ -42,6 +42,7 @@ final class Database {
             case .readWrite: SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
             case .readOnly: SQLITE_OPEN_READONLY | SQLITE_OPEN_URI
             }
+        if access == .readWrite { DataPrivacy.createFile(path) }
         try self.check(sqlite3_open_v2(path, &self.handle, flags | SQLITE_OPEN_NOMUTEX, nil))
         sqlite3_extended_result_codes(self.handle, 1)
         sqlite3_busy_timeout(self.handle, Self.busyMilliseconds)
