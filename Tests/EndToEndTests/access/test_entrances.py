@@ -139,8 +139,10 @@ def test_an_open_member_disconnects_its_clients_when_a_restricted_one_joins(star
         client.expect_disconnect(NOT_AUTHORIZED)
     first.wait_for_log("refusing clients: .* set --anonymous")
     until(
-        lambda: ("restrictions_missing", "first")
-        in [(alert["kind"], alert["node"]) for alert in do(first, "GET", "alerts")[1]["items"]],
+        lambda: (
+            ("restrictions_missing", "first")
+            in [(alert["kind"], alert["node"]) for alert in do(first, "GET", "alerts")[1]["items"]]
+        ),
         "the alert",
     )
 

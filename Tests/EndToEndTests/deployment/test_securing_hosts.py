@@ -16,9 +16,7 @@ def effective(site):
     return {key: value for key, (value, source) in found.items() if source != "default"}
 
 
-@pytest.mark.parametrize(
-    "earlier", ["DUNLIN_MAX_PACKET_SIZE=8M", "DUNLIN_JOIN=10.0.0.1,10.0.0.2", "DUNLIN_USERS=true"]
-)
+@pytest.mark.parametrize("earlier", ["DUNLIN_MAX_PACKET_SIZE=8M", "DUNLIN_JOIN=10.0.0.1,10.0.0.2", "DUNLIN_USERS=true"])
 def test_init_adds_the_settings_that_secure_a_host(tmp_path, earlier):
     (tmp_path / "dunlin.env").write_text(f"{SAMPLE}{earlier}\n")
     init = ["init", "--directory", str(tmp_path)]

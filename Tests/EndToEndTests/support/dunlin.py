@@ -3,6 +3,7 @@
 Nothing here sleeps for a fixed time: everything waits for a condition with a deadline.
 """
 
+import functools
 import itertools
 import json
 import os
@@ -84,6 +85,12 @@ def require(available, reason):
         (pytest.fail if IN_CI else pytest.skip)(reason)
 
 
+@functools.cache
+def _stores_by_default(binary):
+    """Releases before 0.8.0 do not, and would take `--data off` for the name of a directory."""
+    return b"XDG_STATE_HOME" in subprocess.check_output([binary, "--experimental-dump-help"], env=ENVIRONMENT)
+
+
 class Node:
     """One broker process. The first start takes free ports; later ones take the same again."""
 
@@ -131,21 +138,37 @@ class Node:
 
     def _storage_flags(self):
         """A node keeps everything in memory, unless the test names a data directory or sets XDG_STATE_HOME."""
-        files = [after for flag, after in itertools.pairwise(self.flags) if flag == "--config"]
-        files += [self.environment["DUNLIN_CONFIG"]] if self.environment.get("DUNLIN_CONFIG") else []
-        paths = [path for path in map(pathlib.Path, files) if path.is_file()]
         is_chosen = (
             any(str(flag).partition("=")[0] == "--data" for flag in self.flags)
             or {"DUNLIN_DATA", "XDG_STATE_HOME"} & self.environment.keys()
-            or any(re.search(rb"(?m)^data:", path.read_bytes()) for path in paths)
+            or any(re.search(r"(?m)^data:", text) for text in self._settings_files())
         )
-        return [] if is_chosen else ["--data", "off"]
+        return [] if is_chosen or not _stores_by_default(BINARY) else ["--data", "off"]
+
+    def _open_access(self):
+        """Spares tests a console login on a node without restrictions, and a cluster key on one with them."""
+        words = [*map(str, self.flags), *(f"--{name[7:].lower().replace('_', '-')}" for name in self.environment)]
+        words += [f"--{key}" for text in self._settings_files() for key in re.findall(r"([\w-]+):", text)]
+
+        def has(*prefixes):
+            return any(word.startswith(prefixes) for word in words)
+
+        if not has("--users", "--password-file", "--acl-file", "--jwt-", "--auth-url", "--tls-client-certificates"):
+            return {} if has("--console-anonymous", "--mount-point") else {"DUNLIN_CONSOLE_ANONYMOUS": "loopback"}
+        needs_setting = _stores_by_default(BINARY) and not has("--users", "--cluster-", "--link-tls-")
+        return {"DUNLIN_UNPROTECTED_CLUSTER": "true"} if needs_setting else {}
+
+    def _settings_files(self):
+        files = [after for flag, after in itertools.pairwise(self.flags) if flag == "--config"]
+        files += [self.environment["DUNLIN_CONFIG"]] if self.environment.get("DUNLIN_CONFIG") else []
+        return [path.read_text(errors="replace") for path in map(pathlib.Path, files) if path.is_file()]
 
     def start(self):
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"
         lines = queue.Queue()
         # Two shards, as on a four-core gateway. `--shards` overrides this, and a value of None removes a variable.
-        variables = ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": f"{self.control}/", "DUNLIN_SHARDS": "2"} | self.environment
+        variables = ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": f"{self.control}/", "DUNLIN_SHARDS": "2"}
+        variables |= self._open_access() | self.environment
         variables = {name: value for name, value in variables.items() if value is not None}
         self.process = NodeProcess(self.command(), self.log_path, variables)
         threading.Thread(target=_collect, args=(self.process.stdout, lines), daemon=True).start()
@@ -157,7 +180,7 @@ class Node:
         assert line is not None and line.startswith("ready "), f"{self.name} said {line!r}; its log:\n{self.log()}"
         self.ready = dict(field.split("=", 1) for field in line.split()[1:])
         for listener, port in self.ports.items():
-            if port != "off":
+            if "off" not in (port, self.ready.get(listener)):
                 self.ports[listener] = int(self.ready[listener].rsplit(":", 1)[1])
         return self
 
