@@ -22,7 +22,8 @@ struct IdentitySettingsTests {
         "an invalid combination of authentication settings gives one error, which quotes no secret",
         arguments: [
             ("--users --data=off --gossip-port=off", "users needs a data directory"),
-            ("--users --data=d", "users needs authenticated cluster links"),
+            ("--users --data=d --join=a", "users needs authenticated cluster links"),
+            ("--users --data=d --unprotected-cluster", "users needs authenticated cluster links"),
             ("--users --data=d --cluster-key-file=k --link-port=off", "users needs cluster links"),
             ("--cluster-secret=hunter2", "cluster-secret must be at least 16 bytes"),
             ("--cluster-secret=hunter2-0123456789 --cluster-key-file=k", "cannot be combined"),
@@ -58,7 +59,7 @@ struct IdentitySettingsTests {
         let settings = try Self.settings("\(line) --ws-anonymous=nobody")
         #expect(settings.problems == [])
         #expect(settings.options.effectiveDefaults["anonymous"] == "nobody")
-        #expect(settings.options.effectiveDefaults["console-anonymous"] == "nobody")
+        #expect(settings.options.consoleConfiguration?.anonymous == .nobody)
     }
 
     @Test("secrets reach the node's configuration but are hidden in the table of settings")

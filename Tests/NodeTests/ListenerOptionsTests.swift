@@ -26,6 +26,7 @@ struct ListenerOptionsTests {
         let options = try NodeOptions.parse(
             Self.certificate + [
                 "--tls-ca=a", "--tls-client-certificates=required", "--tls-user-name", "--tls-min-version=1.3",
+                "--data=d",
             ]
         )
         let listeners = options.brokerListeners(anyAddress: "any")
@@ -154,7 +155,7 @@ struct ListenerOptionsTests {
     /// Bypasses `Settings`, whose parsing is slow in a debug build.
     private static func conflicts(_ arguments: [String]) throws -> [String] {
         let given = arguments.map { String($0.dropFirst(2).prefix { $0 != "=" }) }
-        return try NodeOptions.parse(arguments).conflicts(given: Set(given))
+        return try NodeOptions.parse(arguments + ["--data=d"]).conflicts(given: Set(given))
     }
 
     @Test(

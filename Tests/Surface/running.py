@@ -34,6 +34,7 @@ class Node:
         self.name = name
         self.environment = {"DUNLIN_CONTROL_SOCKET": f"{folder / 'control'}/"}
         ports = [word for port in ("mqtt", "ws", "gossip", "link", "console") for word in (f"--{port}-port", "0")]
+        ports += ["--console-anonymous", "loopback"]
         command = [
             BINARY,
             "--name",

@@ -189,7 +189,10 @@ class Model:
             assert lengths[name] * SIZE > free / 20 - 2 * SIZE, f"{name} lost messages within its share"
             for other, absence in self.absence.items():
                 is_abandoned = absence > max(31 * DAY, self.absence[name] + 2 * DAY)
-                assert not (is_abandoned and lengths.get(other)), f"{name} lost messages while {other} kept its own"
+                if is_abandoned and lengths.get(other):
+                    # A burst can use up the room of all abandoned sessions before they have ended.
+                    assert lengths[other] <= lengths[name], f"{name} lost messages while {other} had more"
+                    until(lambda other=other: other not in client_ids(self.node), f"{other} makes room for {name}", 10)
 
     def wait(self):
         seconds = self.random.choice([3, 20, 40]) * DAY

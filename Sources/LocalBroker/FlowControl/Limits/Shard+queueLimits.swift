@@ -83,7 +83,7 @@ extension Shard {
                 bytes: bytes / 2,
                 disconnectedAt: disconnectedAt,
                 now: self.nowMilliseconds
-            )
+            ) && self.shared.abandoned.covers(bytes: bytes, now: self.nowMilliseconds)
     }
 
     /// Discards the expired messages of a full queue.

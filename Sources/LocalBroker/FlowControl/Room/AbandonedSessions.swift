@@ -36,6 +36,9 @@ final class AbandonedSessions: Sendable {
         self.planner.withLock { $0.request(bytes: max(1, bytes), disconnectedAt: disconnectedAt, now: now) }
     }
 
+    /// See `RoomPlanner.covers`.
+    func covers(bytes: Int, now: UInt64) -> Bool { self.planner.withLock { $0.covers(bytes: bytes, now: now) } }
+
     /// Starts a round if one is due. Call it every second.
     func review(_ shared: BrokerShared, now: UInt64) {
         guard shared.configuration.promotion == nil, !self.isInRound.load(ordering: .acquiring) else { return }
@@ -122,13 +125,13 @@ extension Broker {
 
     /// Passes each of these peers its part of this node's demand, and records its supply.
     ///
-    /// - Parameter ask: returns the result of the peer's `makeRoom`; nil if it does not respond.
-    package func seekRoom(at peers: [String], _ ask: (_ peer: String, RoomDemand) async -> RoomSupply?) async {
+    /// - Parameter send: returns the result of the peer's `makeRoom`; nil if it does not respond.
+    package func seekRoom(at peers: [String], _ send: (_ peer: String, RoomDemand) async -> RoomSupply?) async {
         let abandoned: AbandonedSessions = self.shared.abandoned
         var supplies: [String: RoomSupply] = [:]
         for peer in abandoned.withPlanner({ $0.isActive(now: self.currentMilliseconds) }) ? peers : [] {
             let demand: RoomDemand = abandoned.withPlanner { $0.takeDemand(for: peer) }
-            supplies[peer] = await ask(peer, demand)
+            supplies[peer] = await send(peer, demand)
             guard demand.bytes > 0, supplies[peer] != nil else { continue }
             abandoned.withPlanner { $0.onFreeing(now: self.currentMilliseconds) }
         }

@@ -18,11 +18,14 @@ package struct RoomSupply: Codable, Equatable, Sendable {
     var longestAbsence: UInt64 = 0
     /// The longest absence of a session whose end would free disk space.
     var longestAbsenceWithMessages: UInt64 = 0
+    /// The size of their queues.
+    var bytes: Int = 0
 
     package init() {}
 
     mutating func add(absence: UInt64, bytes: Int) {
         self.sessions += 1
+        self.bytes += bytes
         self.longestAbsence = max(self.longestAbsence, absence)
         if bytes > 0 { self.longestAbsenceWithMessages = max(self.longestAbsenceWithMessages, absence) }
     }
@@ -59,6 +62,8 @@ struct RoomPlanner: Sendable {
     private var demand: RoomDemand = RoomDemand()
     /// Until this time, queue limits do not yet reflect the sessions that have ended.
     private var settlesAt: UInt64 = 0
+    /// The supply of bytes before those sessions ended.
+    private var settlingBytes: Int = 0
 
     init(outages: Outages) {
         self.outages = outages
@@ -89,6 +94,14 @@ struct RoomPlanner: Sendable {
         guard Self.yields(longest, to: absence) || self.awaitsSurvey(now: now) else { return false }
         if bytes > self.demand.bytes { (self.demand.bytes, self.demand.absence) = (bytes, absence) }
         return true
+    }
+
+    /// Whether abandoned sessions hold as much as a queue has taken beyond its limit. Taking more could fill the disk for
+    /// good.
+    func covers(bytes: Int, now: UInt64) -> Bool { bytes <= self.suppliedBytes(now: now) || self.awaitsSurvey(now: now) }
+
+    private func suppliedBytes(now: UInt64) -> Int {
+        max(self.peers.values.reduce(self.own.bytes) { $0 + $1.bytes }, now < self.settlesAt ? self.settlingBytes : 0)
     }
 
     /// Devices that were switched off together often share their messages, so ending all but one would free nothing.
@@ -151,12 +164,17 @@ struct RoomPlanner: Sendable {
             chosen.append(candidate)
             (sessions, bytes) = (max(0, sessions - 1), max(0, bytes - candidate.bytes))
         }
-        if chosen.contains(where: { $0.bytes > 0 }) { self.onFreeing(now: now) }
+        let freed: Int = chosen.reduce(0) { $0 + $1.bytes }
+        if freed > 0 {
+            self.onFreeing(now: now)
+            self.settlingBytes += freed
+        }
         return chosen
     }
 
     /// Sessions with queued messages are ending, here or at a peer.
     mutating func onFreeing(now: UInt64) {
+        self.settlingBytes = self.suppliedBytes(now: now)
         self.settlesAt = now + Self.settlingTime
         self.demand.bytes = 0
     }

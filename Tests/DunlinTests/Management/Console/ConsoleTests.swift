@@ -13,6 +13,7 @@ struct ConsoleTests {
     private static func free(_ change: (inout ConsoleConfiguration) -> Void = { _ in }) -> ConsoleConfiguration {
         var configuration = ConsoleConfiguration()
         configuration.port = 0
+        configuration.anonymous = .loopback
         configuration.logger.logLevel = .error
         change(&configuration)
         return configuration

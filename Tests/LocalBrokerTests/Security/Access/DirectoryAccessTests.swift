@@ -149,7 +149,11 @@ struct DirectoryAccessTests {
             }
             for name in ["carol", "dave"] {
                 let (client, _) = try await broker.connected(.credentials(name, "file", id: name))
-                try await client.publish("anything", "x")
+                if name == "dave" {
+                    try await client.publish("anything", "x")
+                } else {
+                    try await client.expectCannotPublish("anything")
+                }
                 try await client.expectCannotPublish("$CONTROL/dynamic-security/v1")
                 try await broker.change(.user(name))
                 try await client.expectRevoked()

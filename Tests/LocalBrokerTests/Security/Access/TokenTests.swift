@@ -85,7 +85,7 @@ struct TokenTests {
         #expect(validate("iat", .number(1_000_000)) != nil)
     }
 
-    @Test("a token's audience and issuer are checked only if they are configured")
+    @Test("a token must have the configured audience and issuer, and no audience if none is configured")
     func audience() {
         let user: [String: JWTClaimValue] = ["sub": .string("a")]
         for (claim, isValid) in [
@@ -98,7 +98,8 @@ struct TokenTests {
         #expect(self.validate(user) { $0.audience = "me" } == nil)
         #expect(self.validate(user) { $0.issuer = "them" } == nil)
         #expect(self.validate(user.merging(["iss": .string("them")]) { $1 }) { $0.issuer = "them" } != nil)
-        #expect(self.validate(user.merging(["aud": .string("x"), "iss": .string("y")]) { $1 }) != nil)
+        #expect(self.validate(user.merging(["iss": .string("y")]) { $1 }) != nil)
+        #expect(self.validate(user.merging(["aud": .string("x")]) { $1 }) == nil)
     }
 
     @Test("a JWT's permissions come from its 'publ' and 'subs' claims or its 'acl' claim, and must be valid filters")
