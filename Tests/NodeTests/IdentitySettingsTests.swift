@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinConsole
 import DunlinControl
 import DunlinHTTPAccess
 import Testing

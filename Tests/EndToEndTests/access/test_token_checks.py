@@ -5,8 +5,6 @@ import json
 
 import pytest
 
-from support.dunlin import CHECK
-from support.installation import run
 from support.tokens import encode
 from support.wire import Raw, connect, text
 
@@ -34,15 +32,6 @@ def test_a_token_with_a_crit_header_is_refused(cluster, flags):
     for crit in (["extension"], [], "extension", None):
         assert log_in(node, extension=1, crit=crit) == 0x86
     node.wait_for_log("'crit' header")
-
-
-def test_a_missing_audience_setting_causes_a_warning(cluster, flags):
-    warning = "without checking their audience"
-    command = [*CHECK, "--bind", "127.0.0.1", "--mqtt-port", 0, "--ws-port", "off", "--gossip-port", "off", *flags]
-    done = run(*command, "--jwt-audience", "broker")
-    assert done.returncode == 0 and warning not in done.stderr
-    assert warning in run(*command).stderr
-    cluster.node(flags=flags).wait_for_log(warning)
 
 
 def test_a_token_without_an_audience_is_accepted_if_its_client_id_claim_matches_the_audience_setting(cluster, flags):

@@ -118,8 +118,8 @@ def test_a_proxy_that_names_no_client_does_not_make_it_private(cluster, browser)
 
 
 @pytest.mark.parametrize("flags, source", [(TRUST, FIRST), ([], "127.0.0.1")])
-def test_the_header_of_an_untrusted_peer_is_ignored(cluster, browser, flags, source):
-    node = cluster.node(flags=flags)
+def test_an_untrusted_peer_cannot_name_another_address(cluster, browser, flags, source):
+    node = cluster.node(flags=[*flags, "--allow-public"])
     assert browser(node.ready["ws"], source, forwarded(PUBLIC)).address_on(node) == source
 
 

@@ -20,7 +20,8 @@ def init(folder, *flags):
 def configure(folder, text):
     path = folder / "dunlin.yaml"
     path.write_bytes(text.encode())
-    (folder / "dunlin.env").write_text(f"DUNLIN_CONFIG={path}\n")
+    secured = "" if "tls-cert" in text else "DUNLIN_USERS=true\nDUNLIN_TLS_CERT=/own.pem\nDUNLIN_TLS_KEY=/own.key\n"
+    (folder / "dunlin.env").write_text(f"DUNLIN_CONFIG={path}\n{secured}")
     return path
 
 

@@ -93,7 +93,7 @@ def test_the_served_metrics_are_exactly_the_documented_ones(nodes, gateway):
 
 def test_metrics_count_activity_and_contain_no_client_supplied_text(nodes):
     before = metrics(nodes[0])
-    name = unique('a"b\nc')
+    name = unique('a"b\\c')
     with Client(nodes[0], client_id=name) as client:
         client.subscribe(f"{name}/#")
         for _ in range(3):

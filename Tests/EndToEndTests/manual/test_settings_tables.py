@@ -48,8 +48,8 @@ def test_the_defaults_that_the_help_gives_the_tables_are_those_in_effect():
     # A default of several words depends on other settings or on the machine.
     shown = dict(re.findall(r"^\| `--([a-z0-9-]+)[^`]*` \| (\S+) \| ", PAGE.read_text(), re.MULTILINE))
     actual = {key: value for key, (value, _) in settings(run("config")).items()}
-    # These defaults are lower on a machine with little memory.
-    compared = shown.keys() - {"max-retained-messages", "max-retained-bytes"}
+    # This default depends on the user and the host.
+    compared = shown.keys() - {"data"}
     unset = {"none", "all", "detected"}
     assert len(compared) > 80
     assert [key for key in compared if shown[key] not in (unset if actual[key] == "-" else {actual[key]})] == []

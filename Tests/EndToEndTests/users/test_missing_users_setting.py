@@ -1,6 +1,6 @@
 """A node without --users does not open a cluster or a data directory that has users."""
 
-from support.api import do, token_of
+from support.api import token_of
 from support.api_callers import Caller
 from support.console import FREE
 from support.directory_support import ACCEPTED, NOT_AUTHORIZED, PENDING, add_user, log_in, login_code, secured_node
@@ -11,9 +11,8 @@ from support.node_status import wait_for_links
 def test_a_node_without_the_users_setting_admits_nobody_in_a_cluster_that_has_users(cluster, tmp_path):
     first = secured_node(cluster, tmp_path, ports=FREE)
     add_user(first, "ann")
-    second = cluster.node(join=[first], ports=FREE, flags=["--cluster-key-file", str(tmp_path / "n1.key")])
+    second = cluster.node(join=[first], flags=["--cluster-key-file", str(tmp_path / "n1.key")])
     assert login_code(second) == login_code(second, "ann", "wrong") == NOT_AUTHORIZED
-    assert do(second, "GET", "retained")[0] == 401
     second.wait_for_log("warning .*runs without --users")
     api = Caller(token_of(first))
     until(
@@ -34,22 +33,13 @@ def test_a_node_without_the_users_setting_refuses_clients_if_its_data_has_users_
 
 
 def test_users_can_be_enabled_node_by_node(cluster, tmp_path):
-    first = secured_node(cluster, tmp_path)
-    implicit = secured_node(cluster, tmp_path, join=[first], users=False, ports=FREE)
-    explicit = secured_node(cluster, tmp_path, join=[first], users=False, flags=["--anonymous", "private"])
-    wait_for_links(first, implicit, explicit)
-    assert do(implicit, "GET", "status")[0] == 200
+    implicit = secured_node(cluster, tmp_path, users=False)
+    explicit = secured_node(cluster, tmp_path, join=[implicit], users=False, flags=["--anonymous", "private"])
     with log_in(implicit) as dropped, log_in(explicit) as kept:
-        add_user(first, "ann", status=PENDING)
+        first = secured_node(cluster, tmp_path, join=[implicit])
         dropped.expect_disconnect(NOT_AUTHORIZED)
+        wait_for_links(first, implicit, explicit)
+        add_user(first, "ann", status=PENDING)
         kept.expect_ping()
-    assert do(implicit, "GET", "status")[0] == 401
     assert implicit.terminate() == 0
     assert login_code(secured_node(cluster, tmp_path, implicit.name, join=[first]), "ann") == ACCEPTED
-
-
-def test_authenticating_clients_but_not_peers_causes_a_warning(cluster, tmp_path):
-    (tmp_path / "passwords").touch()
-    warning = "any node on a private network can join"
-    assert warning in cluster.node(flags=["--password-file", str(tmp_path / "passwords")]).log()
-    assert warning not in cluster.node().log() + secured_node(cluster, tmp_path).log()

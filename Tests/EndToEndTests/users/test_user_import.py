@@ -54,16 +54,17 @@ def test_a_password_file_cannot_restore_a_deleted_user(cluster, tmp_path):
     assert login_code(node, "anna") == BAD_CREDENTIALS
 
 
-def test_importing_the_password_file_in_use_keeps_its_access_until_a_role_is_granted(cluster, tmp_path):
+def test_importing_the_password_file_in_use_gives_its_users_all_topics_until_a_role_is_granted(cluster, tmp_path):
     path, other = tmp_path / "passwords", tmp_path / "other"
     path.write_text(f"anna:$7$101${SALT}${KEY}\n")
     node = secured_node(cluster, tmp_path, flags=["--password-file", str(path)])
     set_role(node, "narrow", write=["a"])
     with log_in(node, "anna") as anna:
-        anna.subscribe("$things/#")
+        assert anna.subscribe("$things/#") == NOT_AUTHORIZED
         for flags in (["--dry-run"], []):
             (warning,) = run_import(node, path, *flags)["warnings"]
-            assert "keep access to all topics" in warning
+            assert "may use all topics" in warning
+        anna.subscribe("$things/#")
         assert anna.publish("$things/a") == ACCEPTED and anna.receive()[0] == "$things/a"
         change(node, "user", "grant", "anna", "narrow")
         assert (anna.publish("a"), anna.publish("b")) == (ACCEPTED, NOT_AUTHORIZED)

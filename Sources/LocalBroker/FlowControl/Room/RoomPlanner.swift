@@ -98,7 +98,9 @@ struct RoomPlanner: Sendable {
 
     /// Whether abandoned sessions hold as much as a queue has taken beyond its limit. Taking more could fill the disk for
     /// good.
-    func covers(bytes: Int, now: UInt64) -> Bool { bytes <= self.suppliedBytes(now: now) || self.awaitsSurvey(now: now) }
+    func covers(bytes: Int, now: UInt64) -> Bool {
+        bytes <= self.suppliedBytes(now: now) || self.awaitsSurvey(now: now)
+    }
 
     private func suppliedBytes(now: UInt64) -> Int {
         max(self.peers.values.reduce(self.own.bytes) { $0 + $1.bytes }, now < self.settlesAt ? self.settlingBytes : 0)

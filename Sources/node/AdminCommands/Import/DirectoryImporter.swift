@@ -46,7 +46,7 @@ struct DirectoryImporter {
         if self.unrestricted > 0 {
             self.report.warnings.append(
                 """
-                users of the node's password file keep access to all topics, as role \
+                users of the node's password file may use all topics, as role \
                 '\(DirectoryRole.unrestrictedName)', until \(ProgramName.current) user grant gives them another role
                 """
             )
