@@ -14,6 +14,7 @@ extension ClusterNode {
         _ keyRing: KeyRing?,
         _ broker: Broker,
         _ cluster: ClusterService?,
+        _ retainedRoom: RetainedRoomExchange,
         onEvent: @escaping @Sendable (MembershipEvent) -> Void
     ) async throws -> GossipNode? {
         guard let port = configuration.gossipPort else { return nil }
@@ -27,6 +28,9 @@ extension ClusterNode {
         if cluster != nil, let id: DataDirectoryID = broker.directoryID {
             gossipConfiguration.addTagIfItFits(ClusterService.directoryTag, id.description)
         }
+        if cluster != nil, let room: String = retainedRoom.initialValue {
+            gossipConfiguration.addTagIfItFits(RetainedRoomExchange.tag, room)
+        }
         gossipConfiguration.changeKeys = ClusterSecurity(configuration).changeKeys(cluster)
         if case .directory = configuration.broker.storage {
             Self.addRememberedMembers(to: &gossipConfiguration, broker)
@@ -39,6 +43,7 @@ extension ClusterNode {
             // The broker must learn of a member's restrictions before a link to that member opens. Unauthenticated
             // clients could otherwise reach the member's topics over the link.
             restrictions.onMembership(event)
+            retainedRoom.onMembership(event)
             if configuration.authenticatesLinks, DirectoryService.announcesUsers(event) { broker.onUsersAnnounced() }
             cluster?.onMembership(event)
             onEvent(event)

@@ -29,6 +29,7 @@ public final class ClusterNode: Service {
     let configuration: ClusterNodeConfiguration
     let fatalErrorLatch: FatalErrorLatch
     let memberFeed: MemberFeed
+    let retainedRoom: RetainedRoomExchange
     let bridgeService: BridgeService
     let directoryService: DirectoryService
     let alertMonitor: AlertMonitor
@@ -68,6 +69,7 @@ public final class ClusterNode: Service {
         gossip: GossipNode?,
         fatalErrorLatch: FatalErrorLatch,
         memberFeed: MemberFeed,
+        retainedRoom: RetainedRoomExchange,
         bridges: [BridgePlan]
     ) {
         self.configuration = configuration
@@ -76,6 +78,7 @@ public final class ClusterNode: Service {
         self.gossip = gossip
         self.fatalErrorLatch = fatalErrorLatch
         self.memberFeed = memberFeed
+        self.retainedRoom = retainedRoom
         let alertFile = AlertFile(directory: configuration.dataPath, logger: configuration.logger)
         self.alertMonitor = AlertMonitor(losses: alertFile.stored.losses, broker: broker, logger: configuration.logger)
         self.healthService = HealthService(monitor: self.alertMonitor, file: alertFile, logger: configuration.logger)
@@ -155,7 +158,9 @@ public final class ClusterNode: Service {
             }
             if bindsListeners { try await broker.bindListeners() }
             let notice = FirstPeerNotice(configuration)
-            let gossip = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
+            let retainedRoom = RetainedRoomExchange(broker)
+            let gossip = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster, retainedRoom) {
+                event in
                 notice.onMembership(event)
                 if let change = ClusterMemberEvent(event) { memberFeed.notify(change) }
                 if case .nameConflict(let name, let holder, _, localIsRefused: true) = event {
@@ -170,6 +175,7 @@ public final class ClusterNode: Service {
                 gossip: gossip,
                 fatalErrorLatch: fatalErrorLatch,
                 memberFeed: memberFeed,
+                retainedRoom: retainedRoom,
                 bridges: bridges
             )
             node.monitorCertificates()
@@ -243,6 +249,9 @@ public final class ClusterNode: Service {
         let addresses = self.addresses
         let listeners = self.configuration.broker.listeners.map { "\($0.name)=\(addresses[$0.name] ?? "off")" }
             .joined(separator: " ")
+        if let mark: Int = self.broker.memoryMarkBytes {
+            self.logger.info("the memory high-water mark is \(mark >> 20) MiB (setting: --memory-mark)")
+        }
         self.logger.info("Dunlin \(BrokerVersion.current), node \(self.name), accepting clients: \(listeners)")
         await self.healthService.start(on: self)
         return true

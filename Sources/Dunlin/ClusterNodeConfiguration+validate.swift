@@ -73,7 +73,7 @@ extension ClusterNodeConfiguration {
 
     private static let reservedTags = Set(
         ["role", "version", "gossip", Member.epochTag, ClusterService.linkTag, ClusterService.drainingTag]
-            + ReplicaConfiguration.tagNames + [RestrictionAnnouncer.tag]
+            + ReplicaConfiguration.tagNames + [RestrictionAnnouncer.tag, RetainedRoomExchange.tag]
     )
 
     private func validateNumbers() throws(ClusterNodeError) {

@@ -118,6 +118,7 @@ actor HealthService {
         let own: [Alert] = await self.monitor.localAlerts(response, of: status)
         await self.storeIfDue()
         if let cluster = node.cluster { await RoomRequest.send(from: node.broker, cluster, holding: response.replicas) }
+        if node.cluster != nil, let gossip = node.gossip { await node.retainedRoom.review(gossip) }
         let plan: SurveySchedule.Plan = self.surveys.plan(
             own: own,
             hasDifferences: !self.differences.isEmpty,

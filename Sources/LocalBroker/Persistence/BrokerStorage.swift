@@ -443,19 +443,8 @@ struct BrokerStorage: Sendable {
                 }
             }
         }
-        switch outcome {
-        case .stored?: break
         // The value is long outdated, or malformed.
-        case .superseded?, nil:
-            self.submit(.deleteRetained(topic: value.topic, stamp: value.stamp))
-        case .countLimit?, .bytesLimit?:
-            shared.configuration.logger.warning(
-                """
-                stored retained message not loaded: it exceeds the current limits (settings: \
-                --max-retained-messages, --max-retained-bytes)
-                """
-            )
-        }
+        if outcome != .stored { self.submit(.deleteRetained(topic: value.topic, stamp: value.stamp)) }
     }
 
     /// Submits a change while the broker is loading the storage.

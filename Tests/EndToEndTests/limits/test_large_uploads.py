@@ -1,4 +1,4 @@
-"""Many clients send large packets at once, which share a sixteenth of the memory mark."""
+"""Many clients send large packets at once, which share a sixteenth of the memory mark and half of the free pool."""
 
 import contextlib
 import pathlib
@@ -16,7 +16,7 @@ from support.wire import PUBACK, Raw, Witness, publish, u16
 
 ADDRESS = "127.0.0.1"
 MARK = 160 << 20
-BUDGET = MARK // 16
+BUDGET = MARK // 16 + (MARK // 5 * 4 - (52 << 20)) // 2
 ACKNOWLEDGED = (PUBACK, u16(1))
 
 
@@ -29,7 +29,7 @@ class Cameras:
 
     def __init__(self, cluster, folder, stack):
         self.authority = make_authority(folder, [ADDRESS])
-        flags = [*self.authority.flags, "--memory-mark", str(MARK), "--max-packet-size", "32M"]
+        flags = [*self.authority.flags, "--memory-mark", str(MARK), "--max-packet-size", "64M"]
         self.node = cluster.node(flags=flags, address=ADDRESS, ports={"mqtt": 0, "mqtts": 0, "ws": 0, "wss": 0})
         self.stack = stack
         self.pool = stack.enter_context(ThreadPoolExecutor(64))

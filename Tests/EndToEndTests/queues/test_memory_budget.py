@@ -17,7 +17,7 @@ from support.node_status import status
 QUOTA_EXCEEDED: int = 0x97
 # The default mark of a host with 256 MiB.
 SMALL_HOST: list[str] = ["--memory-mark", str((256 << 20) * 4 // 5)]
-LARGE_VALUE: bytes = bytes(100_000)
+LARGE_VALUE: bytes = bytes(500_000)
 
 
 def alerts(node: Node) -> set[tuple[str, str]]:
@@ -43,7 +43,7 @@ def test_a_program_that_fills_the_retained_store_is_refused_with_an_alert_and_ot
     node = cluster.node(flags=SMALL_HOST)
     with Flow(node, "careless", version=5, clean=True) as flow:
         assert retain(flow, "plant/state", b"on") != QUOTA_EXCEEDED
-        assert any(retain(flow, f"events/{number}", LARGE_VALUE) == QUOTA_EXCEEDED for number in range(200))
+        assert any(retain(flow, f"events/{number}", LARGE_VALUE) == QUOTA_EXCEEDED for number in range(250))
         assert ("retained_limit", "critical") in alerts(node)
         assert retain(flow, "plant/state", LARGE_VALUE * 2) != QUOTA_EXCEEDED
     leave_session(node, "historian", "plant/values")
@@ -67,7 +67,6 @@ def test_retained_messages_above_the_default_limit_survive_a_restart_and_reach_a
     with monkeypatch.context() as patch:
         patch.setattr(dunlin, "BINARY", dunlin.OLD_BINARY)
         first = cluster.node(flags=[*data, "--memory-mark", "off"])
-    # This is more than twice the limit.
     with Flow(first, "camera", version=5, clean=True) as flow:
         for number in range(250):
             assert retain(flow, f"images/{number}", LARGE_VALUE) != QUOTA_EXCEEDED
@@ -93,7 +92,7 @@ def test_a_pair_with_more_than_the_default_limits_keeps_everything_through_a_rol
             flags = ["--data", str(tmp_path / name), "--drain-time", "60"]
             nodes.append(cluster.node(name, join=nodes[:1], flags=flags))
     wait_for_copies(nodes)
-    # With the lowest mark, the limits are about 1,100 sessions and 350 KB of retained messages. Each node's own
+    # With the lowest mark, the limits are about 1,400 sessions and 3 MB of retained messages. Each node's own
     # sessions are below that limit, but those of the pair are above it.
     for number in range(2000):
         with Flow(nodes[number % 2], f"device{number}") as flow:

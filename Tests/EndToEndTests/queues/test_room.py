@@ -18,7 +18,7 @@ from support.aging import (
     wait_for_adoption,
 )
 from support.dunlin import scaled, until
-from support.durable import Flow
+from support.durable import Flow, Refused
 from support.members import command
 from support.node_status import status, wait_for_routes
 from support.room import alert_subjects, offer, queue_lengths
@@ -147,8 +147,9 @@ def test_a_new_session_replaces_the_longest_absent_one_but_never_that_of_a_bridg
         leave_session(node, f"new-{number}", "x")
         until(lambda name=name: name not in client_ids(node), f"{name} ends")
         assert client_ids(node) == {*old[number + 1 :], *(f"new-{n}" for n in range(number + 1))}
-    leave_session(node, "late", "x")
-    until(lambda: "late" not in client_ids(node), "a session beyond the limit is not kept")
+    with pytest.raises(Refused):
+        leave_session(node, "late", "x")
+    until(lambda: "late" not in client_ids(node), "the refused client leaves no session")
     assert "$bridge/uplink" in queue_lengths(node) and len(client_ids(node)) == len(old)
 
 
@@ -193,6 +194,10 @@ class Model:
                     # A burst can use up the room of all abandoned sessions before they have ended.
                     assert lengths[other] <= lengths[name], f"{name} lost messages while {other} had more"
                     until(lambda other=other: other not in client_ids(self.node), f"{other} makes room for {name}", 10)
+        if self.absence[name] > 30 * DAY and not self.is_filled:
+            # The node surveys the size of abandoned sessions every ten seconds.
+            self.site.skip(11, 1)
+            wait_for_round(self.site)
 
     def wait(self):
         seconds = self.random.choice([3, 20, 40]) * DAY

@@ -159,10 +159,11 @@ def shortens_the_session_expiry(node: Node) -> None:
 
 
 @after("max-sessions", 1)
-def does_not_keep_a_second_session(node: Node) -> None:
+def refuses_a_second_session(node: Node) -> None:
     go_offline(node, "historian", "plant/#")
     with Raw(node.mqtt) as client:
-        assert SESSION_EXPIRY + u32(0) in client.connect("sensor", props=SESSION_EXPIRY + u32(3600))[1]
+        client.send(connect("sensor", props=SESSION_EXPIRY + u32(3600)))
+        assert client.packet()[1][1] == 0x97
 
 
 @after("max-subscriptions", 1)

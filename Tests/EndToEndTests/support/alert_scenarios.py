@@ -253,14 +253,14 @@ def low_memory(cluster: Any, _directory: Path) -> Iterator[Expected]:
 def session_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=["--max-sessions", "1"])
     leave_session(node)
-    yield Expected(node, "session_limit", "critical", "new sessions end when their clients disconnect")
+    yield Expected(node, "session_limit", "critical", "refuses new persistent sessions")
 
 
 def retained_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=["--max-retained-messages", "1"])
     with Client(node) as client:
         client.publish("plant/state", "on", qos=1, retain=True)
-    yield Expected(node, "retained_limit", "critical", "messages for new topics are not retained")
+    yield Expected(node, "retained_limit", "critical", "refuses retained messages for new topics")
 
 
 def connection_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:

@@ -201,7 +201,9 @@ final class FailoverCoordinator {
         self.volumes.update()
         self.members.onHeartbeat()
         self.hostedReplicas?.onHeartbeat()
-        self.broker?.setAdoptableSessions(self.hostedReplicas?.adoptableSessions ?? 0)
+        if let broker: Broker = self.broker {
+            broker.setAdoptableSessions(self.hostedReplicas?.adoptableSessions { broker.sessionSample } ?? 0)
+        }
         self.backlogs.onHeartbeat()
         self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {

@@ -14,6 +14,8 @@ extension Delivery {
         /// The publisher has just resumed its session, and the replica could not yet recognize a retransmission.
         case unreplicatedSession
         case queueFull
+        /// An MQTT 3 client's retained message is for a new topic, which does not fit.
+        case retainedFull
     }
 
     @inline(__always)
@@ -42,6 +44,7 @@ extension Delivery {
         if refusal == .storage, self.shared.storage?.space?.isFull == true {
             self.shared.abandoned.request(bytes: message.payload.count, now: self.shard.nowMilliseconds)
         }
+        if refusal == .retainedFull { self.shard.note(.retained) }
         guard refusal == .queueFull else { return }
         self.shard.note(.queueRejected, ["topic": "\(String(decoding: message.topic, as: UTF8.self).logged)"])
     }

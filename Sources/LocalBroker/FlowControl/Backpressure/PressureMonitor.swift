@@ -31,7 +31,7 @@ final class PressureMonitor {
     /// Whether a full queue takes further messages, because publishers are being slowed down or rejected instead.
     func allowsExcess(in session: Session) -> Bool {
         guard session.state.queue.byteCount - Self.excessBytesMax < self.shard.bytesMax(of: session),
-            self.shard.limits.memoryLevel == 0 || session.state.queue.tail.count > 0
+            self.shard.limits.memoryLevel == 0 || self.shard.hasTailOnDisk(session)
         else { return false }
         let hasPeers: Bool = self.shard.shared.peerCount.load(ordering: .relaxed) > 0
         return self.shard.rejectsWhenFull(session)

@@ -15,7 +15,6 @@ extension Broker {
         self.shared.disallowedTopics.isStrict.store(new.hasStrictTopics, ordering: .relaxed)
         self.shared.retained.setLimits(new.retainedLimits)
         self.shared.applyMemoryMark(new.memoryMark)
-        self.shared.updateRetainedLoan()
         if new.flapLimit != old.flapLimit {
             self.shared.flapping.withLock { $0 = new.flapLimit.map { FlapDetector($0) } }
         }
@@ -49,7 +48,9 @@ extension Shard {
 
 extension BrokerConfiguration {
     var retainedLimits: RetainedLimits {
-        MemoryBudget(markBytes: self.memoryMark.bytes(ofLimit: ProcessMemory.limitBytes()) ?? 0)
-            .retainedLimits(count: self.maximumRetainedMessages, bytes: self.maximumRetainedBytes)
+        var limits = RetainedLimits(countMax: self.maximumRetainedMessages, bytesMax: self.maximumRetainedBytes)
+        limits.tombstoneBytesMax =
+            MemoryBudget(markBytes: self.memoryMark.bytes(ofLimit: ProcessMemory.limitBytes()) ?? 0).tombstoneBytes
+        return limits
     }
 }

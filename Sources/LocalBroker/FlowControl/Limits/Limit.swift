@@ -56,8 +56,7 @@ enum Limit: Int, CaseIterable {
         case .connectTime: "disconnecting client: CONNECT timed out (setting: --connect-timeout)"
         case .memory: "client or subscription refused: memory is above the high-water mark (setting: --memory-mark)"
         case .flapping: "client refused: reconnecting too often (setting: --flap-connects)"
-        case .sessions:
-            "persistent session limit reached; this session will end on disconnect (setting: --max-sessions)"
+        case .sessions: "client refused: persistent session limit reached (setting: --max-sessions)"
         case .topic: "topic refused: too long or too many levels (settings: --max-topic-length, --max-topic-levels)"
         case .subscriptions:
             "subscription refused: per-client limit reached (settings: --max-subscriptions, --max-subscription-bytes)"
@@ -83,7 +82,7 @@ enum Limit: Int, CaseIterable {
     /// The reason code for a client that is refused because of this limit.
     var reason: ReasonCode {
         switch self {
-        case .addressConnections, .subscriptions, .retained, .queue: .quotaExceeded
+        case .addressConnections, .sessions, .subscriptions, .retained, .queue: .quotaExceeded
         case .flapping: .connectionRateExceeded
         case .topic: .topicNameInvalid
         case .messageRate: .messageRateTooHigh

@@ -33,7 +33,6 @@ final class MemoryWatch {
         let before = (self.governor.level, self.governor.refuses)
         let mark: Int = Self.markBytes(self.shared)
         if mark != self.governor.markBytes { self.governor = MemoryGovernor(markBytes: mark) }
-        self.shared.updateRetainedLoan()
         let directive = self.governor.onSample(residentBytes: resident, now: .now())
         self.shared.refusesSessionsForMemory.store(directive.refusesSessions, ordering: .relaxed)
         if (directive.level, directive.refuses) != before {
@@ -84,6 +83,9 @@ extension BrokerConfiguration.MemoryMark {
 }
 
 extension Broker {
+    /// Nil if there is no memory high-water mark.
+    package var memoryMarkBytes: Int? { self.shared.memoryMark }
+
     /// Whether resident memory exceeds 3/4 of the high-water mark, so that clients may soon be affected. False if there
     /// is no mark.
     package var isMemoryShort: Bool {

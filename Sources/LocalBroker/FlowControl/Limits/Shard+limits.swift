@@ -41,22 +41,20 @@ extension Shard {
         return isAllowed
     }
 
-    /// Above the session limit, ends an abandoned session. If there is none, makes the new session end with its
-    /// connection instead of being persistent.
-    ///
-    /// If memory is short below that limit, refuses the client instead, because the shortage may be over when it retries.
+    /// Above the session limit, ends an abandoned session. Refuses the client of a new persistent session if there is
+    /// none, or if memory is short.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
-        guard !connection.isBridgeLink, request.expirySeconds > 0 else { return }
+        guard !connection.isBridgeLink, request.expirySeconds > 0, connection.isOpen else { return }
         // The count already includes the new session.
         let sessions: LimitUsage = self.shared.sessionUsage(configuredLimit: self.configuration.maximumSessions)
         if sessions.used > sessions.limit, !self.shared.abandoned.requestSession(now: self.nowMilliseconds) {
-            request.expirySeconds = 0
-            connection.connect.grantedSessionExpiry = 0
-            self.note(.sessions, connection.metadata)
-        } else if self.shared.refusesSessionsForMemory.load(ordering: .relaxed), connection.isOpen {
-            request.expirySeconds = 0
+            connection.refuse(.sessions)
+        } else if self.shared.refusesSessionsForMemory.load(ordering: .relaxed) {
             connection.refuse(.memory)
+        } else {
+            return
         }
+        request.expirySeconds = 0
     }
 
     // MARK: Memory

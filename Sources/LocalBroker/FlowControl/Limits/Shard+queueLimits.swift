@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 /// A persistent session whose queue is close to its limit.
 package struct FillingQueue: Sendable {
@@ -19,6 +20,17 @@ extension Shard {
 
     private func followsDisk(_ session: Session) -> Bool {
         self.isOnDisk(session) && !self.configuration.hasQueueByteLimit
+    }
+
+    /// A node without a data directory keeps its storage in memory, and so the tails of its queues too.
+    func hasTailOnDisk(_ session: Session) -> Bool {
+        session.state.queue.tail.count > 0 && self.configuration.showsStorage
+    }
+
+    /// Whether lowering the queue limits has not helped, because the memory is spread over many short queues.
+    private var isMemoryExhausted: Bool {
+        self.limits.memoryLevel == MemoryGovernor.levelMax
+            && self.shared.refusesSessionsForMemory.load(ordering: .relaxed)
     }
 
     func countMax(of session: Session) -> Int {
@@ -45,7 +57,8 @@ extension Shard {
     func hasRoom(for size: Int, in session: Session) -> Bool {
         let bytes: Int = session.state.queue.byteCount + size
         return session.state.queue.waitingCount < self.configuration.maximumQueuedMessages
-            && bytes < self.limits.queuedBytesMax && (bytes < Self.shortQueueBytes || session.connection != nil)
+            && bytes < self.limits.queuedBytesMax
+            && (bytes < Self.shortQueueBytes && self.limits.memoryLevel == 0 || session.connection != nil)
             || self.hasRoomInLongQueue(for: size, in: session)
     }
 
@@ -56,8 +69,9 @@ extension Shard {
             count -= ExpiredMessages.allowance(forCount: self.countMax(of: session))
             bytes -= ExpiredMessages.allowance(forBytes: self.bytesMax(of: session))
         }
-        // Messages in the tail use no memory, so a memory shortage is no reason to drop them.
-        let takesMemory: Bool = session.state.queue.tail.count == 0 && !self.followsDisk(session)
+        // A memory shortage is no reason to drop messages that go to a disk.
+        let takesMemory: Bool = !self.followsDisk(session) && !self.hasTailOnDisk(session)
+        if takesMemory, !self.isOnDisk(session), session.connection == nil, self.isMemoryExhausted { return false }
         return count < self.countMax(of: session)
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
     }

@@ -14,6 +14,10 @@ struct RetainedRemoval: Sendable, Equatable {
 struct RetainedState {
     static let bucketCount = 256
     private static let purgedPerChange = 8
+    /// The memory that an entry uses in addition to its topic and record.
+    private static let overheadBytes: Int = 150
+    /// A smaller message counts as this size, so that a short value can be replaced by another however full the pool is.
+    private static let countedBytesMin: Int = 256
 
     var limits: RetainedLimits
     private var slots: [RetainedEntry?] = []
@@ -27,9 +31,7 @@ struct RetainedState {
     /// Dormant tombstones, which are kept beyond their lifetime.
     private var dormant: Heap<RetainedDeadline> = Heap()
     private var dormantCount: Int = 0
-    private var dormantBytes: Int = 0
-    /// `budgetedBytes` when a topic last got its first message.
-    private var bytesAtLastNewTopic: Int = 0
+    private var tombstoneFootprint: Int = 0
     /// Whether tombstones become dormant instead of being removed.
     var keepsTombstones: Bool = false
     /// A limit has removed a tombstone that should have been kept.
@@ -39,6 +41,10 @@ struct RetainedState {
     private(set) var count = 0
     private(set) var tombstoneCount = 0
     private(set) var bytes = 0
+    /// The topic and record bytes of the messages, without tombstones.
+    private(set) var messageBytes: Int = 0
+    /// The memory that the messages take from the pool of `MemoryBudget`.
+    private(set) var footprint: Int = 0
     private var expiringCount = 0
     /// The topics that were removed completely, each with its last stamp; nil if removals are not recorded.
     private var removals: [RetainedRemoval]?
@@ -47,10 +53,6 @@ struct RetainedState {
         self.limits = limits
         self.removals = notesRemovals ? [] : nil
     }
-
-    /// The bytes that count against the budget. Dormant tombstones do not, because they can stay for a long time and
-    /// must not displace messages.
-    var budgetedBytes: Int { self.bytes - self.dormantBytes }
 
     mutating func takeRemovals() -> [RetainedRemoval] {
         guard let removals = self.removals else { return [] }
@@ -114,6 +116,7 @@ struct RetainedState {
     mutating func apply(
         _ new: RetainedEntry,
         origin: RetainedOrigin,
+        room: Int = .max,
         isCorrection: Bool = false,
         nowMilliseconds: UInt64
     ) -> RetainedOutcome {
@@ -139,7 +142,7 @@ struct RetainedState {
             }
             return .superseded
         }
-        if let refusal = self.refusal(of: new, replacing: old, origin: origin) {
+        if origin == .client, let refusal = self.refusal(of: new, replacing: old, room: room) {
             return refusal
         }
         if let slot {
@@ -147,7 +150,6 @@ struct RetainedState {
         } else {
             self.insert(new, at: position)
         }
-        if !new.isTombstone, old?.isTombstone ?? true { self.bytesAtLastNewTopic = self.budgetedBytes }
         return .stored
     }
 
@@ -168,42 +170,26 @@ struct RetainedState {
             && !old.isExpired(nowMilliseconds: nowMilliseconds)
     }
 
-    private func refusal(
-        of new: RetainedEntry,
-        replacing old: RetainedEntry?,
-        origin: RetainedOrigin
-    ) -> RetainedOutcome? {
+    private static func footprint(ofMessage bytes: Int) -> Int { max(bytes, Self.countedBytesMin) + Self.overheadBytes }
+
+    func refusal(ofNewTopic bytes: Int, room: Int) -> RetainedOutcome? {
+        guard self.count < self.limits.countMax else { return .countLimit }
+        let fits: Bool =
+            self.messageBytes + bytes <= self.limits.bytesMax
+            && self.footprint + Self.footprint(ofMessage: bytes) <= room
+        return fits ? nil : .bytesLimit
+    }
+
+    /// The values of existing topics vary in size. Together they may therefore exceed the room by a sixteenth.
+    private func refusal(of new: RetainedEntry, replacing old: RetainedEntry?, room: Int) -> RetainedOutcome? {
         // A tombstone never needs more memory than the message that it replaces, and has a limit of its own.
-        if new.isTombstone {
-            return nil
-        }
-        let factor = origin == .client ? 1 : 2
-        let isNew = old?.isTombstone ?? true
-        if isNew, self.count >= Self.times(self.limits.countMax, factor) {
-            return .countLimit
-        }
-        let growth = new.bytes - (old?.bytes ?? 0)
-        if growth > 0, self.bytes + growth > Self.times(self.limits.bytesMax, factor) {
+        guard !new.isTombstone else { return nil }
+        guard let old, !old.isTombstone else { return self.refusal(ofNewTopic: new.bytes, room: room) }
+        if new.bytes > old.bytes, self.messageBytes + new.bytes - old.bytes > self.limits.bytesMax {
             return .bytesLimit
         }
-        return origin == .client ? self.budgetRefusal(isNew: isNew, growth: growth) : nil
-    }
-
-    /// The values of existing topics vary in size, and must stay current even if the store is full, or was loaded with
-    /// more than its budget. Together they may therefore grow by a further quarter of the budget.
-    private func budgetRefusal(isNew: Bool, growth: Int) -> RetainedOutcome? {
-        let budget: Int = self.limits.budgetBytes
-        let bytes: Int = self.budgetedBytes + growth
-        guard isNew else {
-            return growth > 0 && bytes - max(budget, self.bytesAtLastNewTopic) > budget / 4 ? .bytesLimit : nil
-        }
-        if self.count >= self.limits.clientCountMax { return .countLimit }
-        return bytes > budget - self.limits.loan.bytes ? .bytesLimit : nil
-    }
-
-    private static func times(_ limit: Int, _ factor: Int) -> Int {
-        let (product, isOver) = limit.multipliedReportingOverflow(by: factor)
-        return isOver ? .max : product
+        let growth: Int = Self.footprint(ofMessage: new.bytes) - Self.footprint(ofMessage: old.bytes)
+        return growth > 0 && self.footprint + growth - room > room / 16 ? .bytesLimit : nil
     }
 
     private mutating func insert(_ new: RetainedEntry, at position: RetainedHashIndex.Position) {
@@ -245,11 +231,13 @@ struct RetainedState {
         self.bytes += sign * entry.bytes
         if entry.isDormant {
             self.dormantCount += sign
-            self.dormantBytes += sign * entry.bytes
         } else if entry.isTombstone {
             self.tombstoneCount += sign
+            self.tombstoneFootprint += sign * (entry.bytes + Self.overheadBytes)
         } else {
             self.count += sign
+            self.messageBytes += sign * entry.bytes
+            self.footprint += sign * Self.footprint(ofMessage: entry.bytes)
             self.expiringCount += entry.expiryMilliseconds == nil ? 0 : sign
         }
     }
@@ -264,7 +252,9 @@ struct RetainedState {
         } else if entry.isTombstone {
             let end = entry.expiryMilliseconds ?? .max
             self.tombstones.insert(RetainedDeadline(deadline: end, slot: slot, stamp: entry.stamp))
-            while self.tombstoneCount > self.limits.tombstoneCountMax, self.tombstones.count > 0 {
+            while self.tombstoneCount > self.limits.countMax || self.tombstoneFootprint > self.limits.tombstoneBytesMax,
+                self.tombstones.count > 0
+            {
                 self.forgetOldestTombstone()
             }
         } else if let expiry = entry.expiryMilliseconds {

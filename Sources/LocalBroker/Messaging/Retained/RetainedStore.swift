@@ -39,14 +39,8 @@ package final class RetainedStore: Sendable {
         self.state.withLock { state in
             var limits: RetainedLimits = limits
             limits.tombstoneMilliseconds = self.tombstoneMilliseconds
-            limits.loan = state.limits.loan
             state.limits = limits
         }
-    }
-
-    /// Records how much of the store's memory the sessions have borrowed.
-    func setLoan(_ loan: RetainedLimits.Loan) {
-        self.state.withLock { $0.limits.loan = loan }
     }
 
     /// While `keeps` is true, tombstones outlast their lifetime, so that an absent member cannot restore deleted
@@ -68,6 +62,7 @@ package final class RetainedStore: Sendable {
     ///     to forget it, if that is before its normal time.
     ///   - isTombstone: the message has an empty payload. It clears the topic [MQTT-3.3.1-6] and is not kept
     ///     [MQTT-3.3.1-7].
+    ///   - room: the largest `RetainedState.footprint` that the memory pool allows.
     ///   - writer: the connection to this node that published the message.
     ///   - expected: if given, the message counts as superseded unless this is still the topic's entry.
     ///   - nowMilliseconds: by the broker's clock.
@@ -79,6 +74,7 @@ package final class RetainedStore: Sendable {
         expiryMilliseconds: UInt64?,
         isTombstone: Bool,
         origin: RetainedOrigin,
+        room: Int = .max,
         writer: AcceptedConnection? = nil,
         replacing expected: RetainedEntry? = nil,
         nowMilliseconds: UInt64
@@ -104,7 +100,20 @@ package final class RetainedStore: Sendable {
             let isCorrection: Bool =
                 !isTombstone && stamp == expected?.stamp
                 && expiryMilliseconds ?? .max < expected?.expiryMilliseconds ?? 0
-            return state.apply(entry, origin: origin, isCorrection: isCorrection, nowMilliseconds: nowMilliseconds)
+            return state.apply(
+                entry,
+                origin: origin,
+                room: room,
+                isCorrection: isCorrection,
+                nowMilliseconds: nowMilliseconds
+            )
+        }
+    }
+
+    /// Whether a client's message of at most this size is for a topic without a value, and would be refused.
+    func refusesNewTopic(_ topic: UnsafeRawBufferPointer, bytes: Int, room: Int) -> Bool {
+        self.state.withLock {
+            $0.refusal(ofNewTopic: bytes, room: room) != nil && $0.entry(topic)?.isTombstone != false
         }
     }
 

@@ -28,7 +28,19 @@ package enum ProcessMemory {
         let own = read("/proc/self/cgroup").map(Self.limitFiles(cgroups:)) ?? []
         // In a container, the reported path may be the group's path on the host. The limit files are then at the root.
         let root = ["memory.max", "memory.high", "memory/memory.limit_in_bytes"].map { "/sys/fs/cgroup/" + $0 }
-        return (own + root).compactMap(read).compactMap(Self.limit(in:)).min()
+        // A parent group can be hidden. Version 1 reports its limit in memory.stat, and Proxmox only as MemTotal.
+        let statistics: [String] = (own + root).filter { $0.hasSuffix("limit_in_bytes") }
+            .compactMap { read($0.replacing("limit_in_bytes", with: "stat")) }
+        let hidden: [Int?] =
+            statistics.map { Self.limit(named: "hierarchical_memory_limit", in: $0) }
+            + [read("/proc/meminfo").flatMap { Self.limit(named: "MemTotal:", in: $0) }.map { $0 * 1024 }]
+        return ((own + root).compactMap(read).map(Self.limit(in:)) + hidden).compactMap(\.self).min()
+    }
+
+    private static func limit(named name: String, in table: String) -> Int? {
+        table.split(separator: "\n").first { $0.hasPrefix(name) }.flatMap {
+            Self.limit(in: String($0.dropFirst(name.count)))
+        }
     }
 
     /// The memory limit files of the groups in `/proc/self/cgroup` and of their ancestors.

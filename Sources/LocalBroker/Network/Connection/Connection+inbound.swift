@@ -238,7 +238,7 @@ extension Connection {
         if outcome.isTaken {
             self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
         } else {
-            self.refuse(packet, .quotaExceeded, Self.retainedStoreIsFull)
+            self.refuseUnretained(packet)
         }
     }
 
@@ -268,7 +268,7 @@ extension Connection {
         )
         // An error in PUBREC frees the identifier at once.
         guard outcome.isTaken else {
-            self.refuse(packet, .quotaExceeded, Self.retainedStoreIsFull)
+            self.refuseUnretained(packet)
             return
         }
         self.keepReceipt(packet.packetID, session, after: outcome.awaits)
@@ -289,8 +289,6 @@ extension Connection {
         if self.shard.storeReceipt(packetID, of: session) { awaits.storage = true }
         self.acknowledge(.pubRec, packetID, after: awaits)
     }
-
-    private static let retainedStoreIsFull = "the retained message store is full"
 
     /// Replaces the message's topic alias with its topic.
     private func resolveAlias(of publish: PublishView, in message: inout MessageView) throws(ProtocolError) {

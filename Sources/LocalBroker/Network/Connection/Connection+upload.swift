@@ -63,7 +63,7 @@ extension Connection {
     @discardableResult
     private func changeUploadBudget(_ change: (inout UploadBudget, _ limit: Int) -> [UploadBudget.Key]?) -> Bool {
         let shared = self.shard.shared
-        let limit = MemoryBudget(markBytes: shared.memoryMarkBytes.load(ordering: .relaxed)).receiveBytes
+        let limit: Int = shared.receiveBytes
         guard let granted = shared.admission.uploads.withLock({ change(&$0, limit) }) else { return false }
         for key in granted where key != self.uploadKey {
             shared.mailboxes[key.shard].post(.command { $0.connections[key.connection]?.onUploadGranted() })

@@ -86,6 +86,7 @@ extension Broker {
             status.retainedMessages = shared.retained.count
             status.retainedBytes = shared.retained.bytes
             status.residentBytes = ProcessMemory.residentBytes()
+            status.memoryMarkBytes = shared.memoryMark
             return status
         }
     }

@@ -99,6 +99,8 @@ final class BrokerShared: Sendable {
     let refusesSessionsForMemory = Atomic(false)
     /// The largest number of sessions that this node would adopt if one of its peers failed.
     let adoptableSessions = Atomic<Int>(0)
+    /// The least memory that any peer has for retained messages.
+    let peerRetainedRoom = Atomic<Int>(.max)
     /// The highest number of a stored session.
     let lastSessionNumber = Atomic<UInt64>(0)
     /// The clock for everything that expires.

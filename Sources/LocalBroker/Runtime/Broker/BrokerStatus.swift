@@ -20,6 +20,8 @@ public struct BrokerStatus: Sendable, Equatable {
     public var queuedBytes = 0
     /// The resident memory of the whole process in bytes, if the system reports it.
     public var residentBytes: Int?
+    /// Nil if there is no memory high-water mark.
+    package var memoryMarkBytes: Int?
     /// The number of hook calls that threw an error or timed out.
     public var hookFailures: UInt64 = 0
     /// The shards' counters since the start.

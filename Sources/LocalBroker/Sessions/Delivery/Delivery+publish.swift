@@ -27,29 +27,18 @@ extension Delivery {
             self.identify(&message)
         }
         var outcome = Outcome()
-        if message.retain, scope != .status {
-            context.awaits.storage = self.shared.storage != nil
-            self.shard.retainedPublishers.add(publisher, to: &message)
-            let isOwn: Bool = scope == .everyone && (message.id.isWill || publisher?.isApplication == true)
-            var writer: AcceptedConnection? = isOwn && message.id.isWill ? message.id.connection : nil
-            if let source, let publisher, source.epoch != 0 {
-                writer = AcceptedConnection(publisher.clientID, epoch: source.epoch)
-            }
-            outcome.isTaken = self.shard.storeRetained(
-                &message,
-                isOwn: isOwn,
-                writer: writer,
-                isFromLaggingPeer: context.isFromLaggingPeer
-            )
-            // A bridge would retry a refused message forever, so it is delivered without being retained.
-            if publisher?.isBridge == true { outcome.isTaken = true }
-            // An MQTT 5 client or the application can be told that the message was refused. It is then not delivered at
-            // all.
-            if !outcome.isTaken,
-                publisher?.isApplication == true || message.qos != .atMostOnce && source?.version == .v5
+        if message.retain, scope != .status, !self.retain(&message, from: source, publisher: publisher, &context) {
+            // A client or the application can publish the message again, so it is refused completely. Nobody would
+            // repeat a will or a QoS 0 message, and a bridge would retry forever, so those are delivered.
+            if publisher?.isApplication == true
+                || message.qos != .atMostOnce && source != nil && publisher?.isBridge != true
             {
+                outcome.isTaken = false
                 return outcome
             }
+            (message.retain, message.stamp) = (false, 0)
+        }
+        if message.retain, scope != .status {
             let isSilent = self.shared.disallowedTopics.isSilentDeletion(message)
             if scope == .everyone, !isSilent {
                 self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)
@@ -93,6 +82,43 @@ extension Delivery {
         self.shard.flushes.flushOverdue()
         outcome.conclude(context, source: source)
         return outcome
+    }
+
+    /// Stores a retained message. If it does not fit, its topic is cleared instead, because the old value is outdated.
+    private func retain(
+        _ message: inout MessageView,
+        from source: Connection?,
+        publisher: Session?,
+        _ context: inout PublishContext
+    ) -> Bool {
+        context.awaits.storage = self.shared.storage != nil
+        self.shard.retainedPublishers.add(publisher, to: &message)
+        let isOwn: Bool = context.scope == .everyone && (message.id.isWill || publisher?.isApplication == true)
+        var writer: AcceptedConnection? = isOwn && message.id.isWill ? message.id.connection : nil
+        if let source, let publisher, source.epoch != 0 {
+            writer = AcceptedConnection(publisher.clientID, epoch: source.epoch)
+        }
+        if self.shard.storeRetained(
+            &message,
+            isOwn: isOwn,
+            writer: writer,
+            isFromLaggingPeer: context.isFromLaggingPeer
+        ) {
+            return true
+        }
+        if self.shared.retained.entry(topic: message.topic)?.isTombstone == false {
+            // The empty buffer is never read.
+            let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+            let deletion = MessageView(
+                topic: message.topic,
+                properties: empty,
+                payload: empty,
+                qos: message.qos,
+                retain: true
+            )
+            if self.publish(deletion).awaits.peers { context.awaits.peers = true }
+        }
+        return false
     }
 
     @inline(__always)

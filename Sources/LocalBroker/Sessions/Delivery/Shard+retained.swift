@@ -123,6 +123,7 @@ extension Shard {
                 expiryMilliseconds: message.payload.isEmpty ? tombstoneEnd : expiry,
                 isTombstone: message.payload.isEmpty,
                 origin: origin,
+                room: origin == .client && store === self.shared.retained ? self.shared.retainedRoom : .max,
                 writer: writer,
                 replacing: expected,
                 nowMilliseconds: self.nowMilliseconds

@@ -134,4 +134,9 @@ final class SessionShardMap: Sendable {
 
     /// The number of sessions, connected or not.
     var count: Int { self.state.withLock { $0.entries.count } }
+
+    /// The number of sessions, and some of their `clientHashes`. The order of a dictionary makes the choice random.
+    func sample(count: Int) -> (count: Int, clients: [UInt64]) {
+        self.state.withLock { ($0.entries.count, $0.entries.keys.prefix(count).map { StableHash.hash($0.text) }) }
+    }
 }

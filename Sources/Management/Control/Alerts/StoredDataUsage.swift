@@ -18,7 +18,7 @@ struct StoredDataUsage: Sendable {
     private func sessionAlert(of node: String) -> Alert? {
         guard self.sessions.percent >= Self.warningPercent else { return nil }
         let isFull: Bool = self.sessions.percent >= 100
-        let effect: String = isFull ? ", so new sessions end when their clients disconnect" : ""
+        let effect: String = isFull ? ", so it refuses new persistent sessions" : ""
         return Alert(
             .sessionLimit,
             isFull ? .critical : .warning,
@@ -39,7 +39,7 @@ struct StoredDataUsage: Sendable {
         guard count.limit > 0, bytes.limit > 0 else { return nil }
         guard max(count.percent, bytes.percent) >= Self.warningPercent else { return nil }
         let isFull: Bool = count.percent >= 100 || bytes.percent >= Self.fullBytesPercent
-        let effect: String = isFull ? ", so messages for new topics are not retained" : ""
+        let effect: String = isFull ? ", so it refuses retained messages for new topics" : ""
         return Alert(
             .retainedLimit,
             isFull ? .critical : .warning,

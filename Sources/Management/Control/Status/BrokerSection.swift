@@ -15,6 +15,8 @@ package struct BrokerSection: StatusSection {
     package var queuedBytes: Int
     /// Nil if the system does not report it.
     package var residentBytes: Int?
+    /// Nil if there is no memory high-water mark.
+    package var memoryMarkBytes: Int?
     package var connectionsOpened: UInt64
     package var connectsReceived: UInt64
     package var packetsReceived: UInt64
@@ -50,6 +52,7 @@ package struct BrokerSection: StatusSection {
         case queuedMessages = "queued_messages"
         case queuedBytes = "queued_bytes"
         case residentBytes = "resident_bytes"
+        case memoryMarkBytes = "memory_mark_bytes"
         case connectionsOpened = "connections_opened"
         case connectsReceived = "connects_received"
         case packetsReceived = "packets_received"
@@ -76,7 +79,10 @@ package struct BrokerSection: StatusSection {
             ("retained", "\(self.retainedMessages) (\(StatusText.bytes(self.retainedBytes)))"),
             ("queued", "\(self.queuedMessages) (\(StatusText.bytes(self.queuedBytes)))"),
         ]
-        if let resident = self.residentBytes { rows.append(("memory", StatusText.bytes(resident))) }
+        if let resident = self.residentBytes {
+            let mark: String = self.memoryMarkBytes.map { ", high-water mark \(StatusText.bytes($0))" } ?? ""
+            rows.append(("memory", StatusText.bytes(resident) + mark))
+        }
         rows += [
             ("connections", "\(self.connectionsOpened) opened, \(self.connectsReceived) with a CONNECT"),
             ("messages", "\(self.publishesReceived) in, \(self.publishesSent) out"),
@@ -109,6 +115,7 @@ extension BrokerSection {
             queuedMessages: status.queuedMessages,
             queuedBytes: status.queuedBytes,
             residentBytes: status.residentBytes,
+            memoryMarkBytes: status.memoryMarkBytes,
             connectionsOpened: status.connectionsOpened,
             connectsReceived: status.connectsReceived,
             packetsReceived: status.packetsReceived,

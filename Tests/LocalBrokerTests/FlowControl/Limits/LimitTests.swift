@@ -157,13 +157,12 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("at the session limit, a new session is not persistent, and CONNACK reports a session expiry of 0")
+    @Test("at the session limit, a new persistent session is refused, and clean and existing sessions are not")
     func sessions() async throws {
         try await TestBroker.run(.test { $0.maximumSessions = 1 }) { broker in
             try await broker.connect("a", isPersistent: true).disconnect()
-            let (client, response) = try await broker.connected(.test("b", isPersistent: true))
-            #expect(response.properties.sessionExpiryInterval == 0)
-            try await client.disconnect()
+            try await broker.expectRefused(.test("b", isPersistent: true), .quotaExceeded)
+            try await broker.connect("c").disconnect()
             #expect(try await eventually { broker.sessionCount == 1 })
             // An existing session stays persistent.
             let (_, back) = try await broker.connected(.test("a", isPersistent: true))

@@ -119,6 +119,17 @@ struct ProcessMemoryTests {
     }
 
     @Test(
+        "the limit of a hidden parent cgroup is found",
+        arguments: [
+            ("/proc/meminfo", "MemTotal:       2048 kB\nMemFree:        1 kB\n"),
+            ("/sys/fs/cgroup/memory/memory.stat", "cache 1\nhierarchical_memory_limit 2097152\n"),
+        ]
+    )
+    func hiddenParent(path: String, text: String) {
+        #expect(ProcessMemory.groupLimitBytes { $0 == path ? text : nil } == 2 << 20)
+    }
+
+    @Test(
         "a cgroup memory limit of max, 0 or a huge number counts as no limit",
         arguments: [("max\n", nil), ("1048576\n", 1_048_576), ("9223372036854771712\n", nil), ("0\n", nil), ("", nil)]
     )

@@ -93,53 +93,38 @@ struct RetainedLimitTests {
         #expect(store.bytes == 10)
     }
 
-    @Test("the retained store accepts messages from peers until it holds twice its message count limit")
+    @Test("no limit applies to the retained messages that peers have accepted")
     func peersOverLimit() {
-        let store = RetainedStore(limits: RetainedLimits(countMax: 1))
-        store.set("a", "1", stamp: 1)
-        #expect(store.set("b", "1", stamp: 1, origin: .peer) == .stored)
-        #expect(store.set("c", "1", stamp: 1, origin: .peer) == .countLimit)
+        let store = RetainedStore(limits: RetainedLimits(countMax: 1, bytesMax: 1))
+        for topic in ["a", "b", "c"] { #expect(store.set(topic, "1", stamp: 1, origin: .peer, room: 0) == .stored) }
     }
 
-    @Test("above its memory budget, the retained store refuses new topics from clients but accepts all from peers")
-    func budgetCount() {
-        var limits = RetainedLimits()
-        limits.budgetCount = 1
-        let store = RetainedStore(limits: limits)
-        for topic in ["a", "b", "c", "d"] { #expect(store.set(topic, "1", stamp: 1, origin: .peer) == .stored) }
-        #expect(store.set("e", "1", stamp: 1) == .countLimit)
-        #expect(store.set("a", "22", stamp: 2) == .stored)
+    @Test("a full pool refuses new topics, lets values grow by a sixteenth, and has room again after a deletion")
+    func pool() {
+        let store = RetainedStore()
+        func set(_ topic: String, bytes: Int, stamp: UInt64) -> RetainedOutcome {
+            store.set(topic, String(repeating: "x", count: bytes), stamp: stamp, room: 3200)
+        }
+        #expect([set("a", bytes: 1449, stamp: 1), set("b", bytes: 1449, stamp: 1)] == [.stored, .stored])
+        #expect(set("c", bytes: 1, stamp: 1) == .bytesLimit)
+        #expect([set("a", bytes: 1649, stamp: 2), set("b", bytes: 1450, stamp: 2)] == [.stored, .bytesLimit])
+        #expect([set("a", bytes: 0, stamp: 3), set("c", bytes: 1449, stamp: 3)] == [.stored, .stored])
     }
 
-    @Test("above its memory budget, the retained store lets existing values grow by a quarter of the budget in total")
-    func budgetBytes() {
-        var limits = RetainedLimits()
-        limits.budgetBytes = 8
-        let store = RetainedStore(limits: limits)
-        for topic in ["a", "b", "c", "d"] { #expect(store.set(topic, "12345", stamp: 1, origin: .peer) == .stored) }
-        #expect(store.set("e", "1", stamp: 1) == .bytesLimit)
-        #expect(store.set("a", "1234567", stamp: 2) == .stored)
-        #expect(store.set("b", "123456", stamp: 2) == .bytesLimit)
-        #expect(store.set("b", "54321", stamp: 2) == .stored)
+    @Test("a short retained value can be replaced by a longer one in a store that exceeds its pool")
+    func shortValues() {
+        let store = RetainedStore()
+        store.set("valve", "ON", stamp: 1)
+        #expect(store.set("valve", "OFF", stamp: 2, room: 0) == .stored)
     }
 
-    @Test("memory that sessions have borrowed keeps out new retained topics, but no new values and no tombstones")
-    func loan() {
+    @Test("the oldest tombstones are dropped when all together exceed their memory")
+    func tombstoneMemory() {
         var limits = RetainedLimits()
-        (limits.budgetCount, limits.budgetBytes) = (3, 100)
+        limits.tombstoneBytesMax = 400
         let store = RetainedStore(limits: limits)
-        for topic in ["a", "b", "c"] { store.set(topic, "1", stamp: 1) }
-        store.setLoan(RetainedLimits.Loan(count: 2, bytes: 95))
-        // A reload does not end the loan.
-        store.setLimits(limits)
-        #expect(store.set("a", "1234567890", stamp: 2) == .stored)
-        for topic in ["b", "c"] { store.set(topic, "", stamp: 2) }
+        for topic in ["a", "b", "c"] { store.set(topic, "", stamp: 1) }
         #expect(store.tombstoneCount == 2)
-        #expect(store.set("d", "1", stamp: 3) == .countLimit)
-        store.setLoan(RetainedLimits.Loan(count: 0, bytes: 95))
-        #expect(store.set("d", "1", stamp: 3) == .bytesLimit)
-        store.setLoan(RetainedLimits.Loan())
-        #expect(store.set("d", "1", stamp: 3) == .stored)
     }
 
     @Test("when the retained store has more tombstones than its count limit allows, it evicts the oldest")

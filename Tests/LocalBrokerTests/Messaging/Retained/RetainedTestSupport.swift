@@ -9,6 +9,7 @@ extension RetainedStore {
         stamp: UInt64,
         expiry: UInt64? = nil,
         origin: RetainedOrigin = .client,
+        room: Int = .max,
         now: UInt64 = 0
     ) -> RetainedOutcome {
         self.set(
@@ -17,6 +18,7 @@ extension RetainedStore {
             stamp: HybridTimestamp(rawValue: stamp),
             expiry: expiry,
             origin: origin,
+            room: room,
             now: now
         )
     }
@@ -28,6 +30,7 @@ extension RetainedStore {
         stamp: HybridTimestamp,
         expiry: UInt64? = nil,
         origin: RetainedOrigin = .client,
+        room: Int = .max,
         now: UInt64 = 0
     ) -> RetainedOutcome {
         topic.withUnsafeBytes { topic in
@@ -39,6 +42,7 @@ extension RetainedStore {
                     expiryMilliseconds: expiry,
                     isTombstone: payload.isEmpty,
                     origin: origin,
+                    room: room,
                     nowMilliseconds: now
                 )
             }

@@ -132,7 +132,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("if the retained store is full, an MQTT 5 retained message with QoS 1 or 2 is refused with Quota Exceeded")
+    @Test("if the retained store is full, a retained message with QoS 1 or 2 is refused, and one with QoS 0 delivered")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")
@@ -151,8 +151,10 @@ struct RetainedDeliveryTests {
             try await watcher.expectNothing()
             try await publisher.publish("c", "not kept", .atMostOnce, retain: true)
             try await watcher.expectMessage("c", "not kept", .atMostOnce)
-            try await broker.connect("old", .v311).publish("d", "not kept", .atLeastOnce, retain: true)
-            try await watcher.expectMessage("d", "not kept", .atMostOnce)
+            let old = try await broker.connect("old", .v311)
+            try await old.send(.message("d", "delayed", .atLeastOnce, retain: true, id: 52))
+            try await old.expectNothing()
+            try await watcher.expectNothing()
             let late = try await broker.connect("late")
             try await late.subscribe("#")
             try await late.expectMessage("a", "kept", retain: true)

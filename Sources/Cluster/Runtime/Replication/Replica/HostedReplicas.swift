@@ -216,9 +216,17 @@ final class HostedReplicas: ReplicationLaneReceiver {
         self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.replicatedPrimary)
     }
 
-    /// The number of sessions in the largest replica that this node might promote.
-    var adoptableSessions: Int {
-        self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.completeClients?.count).max() ?? 0
+    /// The most sessions that promoting one replica would add to this node.
+    ///
+    /// After a stall or a restart, a replica can have sessions that this node has too. Their number is estimated from a
+    /// sample, which is exact if the replica has all of this node's sessions or none.
+    func adoptableSessions(besides own: () -> (count: Int, clients: [UInt64])) -> Int {
+        let replicas: [ClientIndex] = self.primaries.values.filter { !$0.isOutdated }
+            .compactMap(\.store.completeClients).filter { $0.count > 0 }
+        guard !replicas.isEmpty else { return 0 }
+        let (count, sample): (Int, [UInt64]) = own()
+        return replicas.map { max(0, $0.count - count * sample.count(where: $0.contains) / max(1, sample.count)) }.max()
+            ?? 0
     }
 
     /// Records when the primaries were last alive, which shows whether they have continued without their replicas.

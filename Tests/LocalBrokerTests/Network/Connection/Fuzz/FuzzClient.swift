@@ -359,8 +359,11 @@ final class FuzzClient {
         }
         if self.connection.isStalled { return }
         if self.mustEnd { self.breaks("it goes on after what must end it [MQTT-4.13.1-1]") }
-        if self.isAccepted, self.channel.isWritable, !self.expected.isEmpty {
-            self.breaks("no answer to \(self.expected)")
+        // An MQTT 3 client's message that the retained store has no room for must stay unacknowledged.
+        let unanswered = self.expected.keys.filter { request in
+            guard case .ack(let kind, let packetID) = request, kind == .pubAck || kind == .pubRec else { return true }
+            return self.connection.version == .v5 || self.connection.delayed?.packetIDs.contains(packetID) != true
         }
+        if self.isAccepted, self.channel.isWritable, !unanswered.isEmpty { self.breaks("no answer to \(unanswered)") }
     }
 }
