@@ -71,7 +71,8 @@ extension Shard {
         }
         // A memory shortage is no reason to drop messages that go to a disk.
         let takesMemory: Bool = !self.followsDisk(session) && !self.hasTailOnDisk(session)
-        if takesMemory, !self.isOnDisk(session), session.connection == nil, self.isMemoryExhausted { return false }
+        let canSpill: Bool = session.state.storedNumber != 0 && self.configuration.showsStorage
+        if !canSpill, session.connection == nil, self.isMemoryExhausted { return false }
         return count < self.countMax(of: session)
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
     }
