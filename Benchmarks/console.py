@@ -93,7 +93,7 @@ def ask(address: str) -> dict[str, list[float]]:
 
 def measure(options: argparse.Namespace, report: Report) -> None:
     with tempfile.TemporaryDirectory(dir=options.directory) as directory:
-        node = Node(options, pathlib.Path(directory), flags=["--console-port", "0"])
+        node = Node(options, pathlib.Path(directory), flags=["--console-port", "0", "--console-anonymous", "loopback"])
         try:
             storm = ["storm", "--sub-each", "--conn-window", "200"]
             # Connect in batches, because of the limit on a process's open files.

@@ -165,7 +165,7 @@ def measure(options: argparse.Namespace, directory: pathlib.Path, report: Report
     os.sched_setaffinity(0, cores[:half])
     # The load generator stops by itself if this script is killed.
     longest = str(int(60 * options.minutes + 60 * options.rounds + 300))
-    node = Node(options, directory, flags=["--console-port", "0"])
+    node = Node(options, directory, flags=["--console-port", "0", "--console-anonymous", "loopback"])
     try:
         sensor = Client(node, "sensor")
         sensor.subscribe("plant/#")

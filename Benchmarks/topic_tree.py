@@ -153,7 +153,7 @@ def main() -> None:
     chromium = shutil.which("chromium") or sys.exit("this needs chromium")
     report = Report()
     with tempfile.TemporaryDirectory(dir=options.directory) as directory, sync_playwright() as playwright:
-        node = Node(options, pathlib.Path(directory), flags=["--console-port", "0"])
+        node = Node(options, pathlib.Path(directory), flags=["--console-port", "0", "--console-anonymous", "loopback"])
         try:
             with contextlib.closing(playwright.chromium.launch(executable_path=chromium)) as browser:
                 measure(browser.new_page(viewport={"width": 1440, "height": 900}), node, options.minutes, report)

@@ -151,4 +151,4 @@ def test_a_member_with_an_outdated_key_keeps_its_data(new_host):
     second.run("systemctl stop dunlin; dunlin key generate >/var/lib/dunlin/cluster.keys; rm /etc/dunlin/ca.*")
     output = second.run(COPY)
     assert "gw2 has joined" in output and "aside" not in output
-    assert second.run("stat -c %a /etc/dunlin /etc/dunlin/ca.pem /etc/dunlin/server.key") == "2751\n644\n640\n"
+    assert second.run("stat -c %a /etc/dunlin /etc/dunlin-ca.pem /etc/dunlin/server.key") == "2750\n644\n640\n"

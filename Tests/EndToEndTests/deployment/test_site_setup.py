@@ -55,7 +55,7 @@ class Device:
 
 def start_first(new_host):
     first = new_host(1)
-    assert "/etc/dunlin/ca.pem" in first.run(INIT)
+    assert "/etc/dunlin-ca.pem" in first.run(INIT)
     until(lambda: first.has_address(VIRTUAL), "the first gateway has the virtual address")
     return first
 

@@ -367,7 +367,7 @@ class Lifetime:
     def forget(self, box, other):
         self.site.power_off(box)
         self.run_alone(other)
-        assert admin(other, "forget", box.name).returncode == 0
+        assert admin(other, "forget", box.name, "--yes").returncode == 0
         self.skip(3 * DAY)
         self.boot_retired(box)
 

@@ -219,7 +219,7 @@ def test_the_retired_data_of_a_forgotten_node_can_be_restored_through_a_backup(s
     b.kill()
     wait_for_adoption(a)
     put(a, "plant/alarm", "", retain=True)
-    assert admin(a, "forget", b.name).returncode == 0
+    assert admin(a, "forget", b.name, "--yes").returncode == 0
     site.skip(YEAR)
     site.boot(b)
     site.settle()
@@ -240,7 +240,7 @@ def test_a_node_that_was_forgotten_while_it_ran_keeps_its_data(site):
     site.plug(b, is_plugged=False)
     wait_for_state(a, b.name, "dead")
     wait_for_adoption(a)
-    assert admin(a, "forget", b.name).returncode == 0
+    assert admin(a, "forget", b.name, "--yes").returncode == 0
     queue_numbers(b)
     site.plug(b)
     site.settle()
@@ -263,7 +263,7 @@ def test_too_many_deletions_during_a_nodes_absence_raise_an_alert_until_the_node
     for number in NUMBERS:
         put(a, f"plant/{number}", "active", "", retain=True)
     until(lambda: "absence_limit" in alert_kinds(a), "the alert is raised")
-    assert admin(a, "forget", b.name).returncode == 0
+    assert admin(a, "forget", b.name, "--yes").returncode == 0
     assert not {"absence_limit", "member_dead"} & alert_kinds(a)
 
 
@@ -335,7 +335,7 @@ def test_a_dead_member_is_reported_until_it_is_forgotten(site, has_data):
     survivor.wait_for_log(f"alert began: Node {dead.name} is dead")
     site.skip(90 * DAY, steps=10)
     assert "member_dead" in [alert["kind"] for alert in query(survivor, "alerts")["items"]]
-    assert command("forget", dead.name, "--node", survivor.name, folder=survivor.control).returncode == 0
+    assert command("forget", dead.name, "--yes", "--node", survivor.name, folder=survivor.control).returncode == 0
     survivor.wait_for_log(f"alert ended: Node {dead.name} is dead")
 
 

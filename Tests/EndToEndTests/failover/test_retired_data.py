@@ -40,7 +40,7 @@ def site(cluster, network, tmp_path):
     expect_numbers(b, "historian", [0])
     end_session(b, "tool")
     put(b, "plant/alarm", "", retain=True)
-    assert admin(b, "forget", a.name).returncode == 0
+    assert admin(b, "forget", a.name, "--yes").returncode == 0
     site.skip(DAY)
     return site
 

@@ -30,7 +30,7 @@ def kill(victim: Node, *survivors: Node) -> None:
 
 
 def forget(node: Node, name: str, *flags: str) -> subprocess.CompletedProcess[str]:
-    return command("forget", name, "--node", node.name, *flags, folder=node.control)
+    return command("forget", name, "--yes", "--node", node.name, *flags, folder=node.control)
 
 
 def findings(node: Node) -> set[tuple[str, str]]:

@@ -72,7 +72,7 @@ def leave_session(node: Node, client_id: str = CLIENT) -> None:
 
 
 def forget(node: Node, name: str) -> None:
-    arguments = ["forget", name, "--node", node.name]
+    arguments = ["forget", name, "--yes", "--node", node.name]
     until(lambda: command(*arguments, folder=node.control).returncode == 0, f"{name} is forgotten")
 
 
