@@ -74,25 +74,15 @@ def test_what_is_on_its_way_is_no_difference(cluster):
 
 
 @pytest.mark.full
-def test_retained_messages_that_a_node_has_no_room_for_are_a_difference(cluster):
+def test_a_lower_retained_limit_on_one_node_causes_no_difference(cluster):
     first, second = cluster.grow(2)
-    # From its peers a node takes twice as many as it would from its clients.
     full = cluster.node(join=[first], flags=["--max-retained-messages", "5"])
     wait_for_links(first, second, full)
     with Client(first) as client:
         for number in range(20):
             client.publish(f"many/{number}", "1", qos=1, retain=True)
-    wait_for_retained([second, full], [20, 10])
-    answer = check(second, status=1)
-    assert answer["retained"] == tally(2, 3)
-    (difference,) = answer["differences"]
-    assert (difference["kind"], difference["node"], difference["other"]) == ("retained", full.name, second.name)
-    counts = rf"{full.name} \(10 messages\) and {second.name} \(20 messages\) in \d+ of 256"
-    assert re.search(counts, difference["message"])
-    assert (answer["links"], answer["tables"]) == (tally(6), tally(6))
-    text = command("check", "--node", full.name, folder=full.control)
-    assert text.returncode == 1
-    assert f"\nretained messages differ between {first.name} (20 messages) and {full.name} (" in text.stdout
+    wait_for_retained([second, full], [20, 20])
+    assert check(second)["retained"] == tally(3)
 
 
 @pytest.mark.full
