@@ -124,14 +124,14 @@ public struct BrokerConfiguration: Sendable {
     public var rejectsWhenQueueFull: Bool = false
     /// The maximum number of sessions, including those of offline clients. Defaults to 1,000,000.
     ///
-    /// Further clients get sessions that end when they disconnect. If ``memoryMark`` is low, the default is lower, and
-    /// includes the sessions that the node would adopt in a failover.
+    /// Clients that ask for a further persistent session are refused. If ``memoryMark`` is low, the default is lower,
+    /// and includes the sessions that the node would adopt in a failover.
     public var maximumSessions: Int = 1_000_000
     /// The high-water mark for resident memory. Defaults to 80% of the memory available to the process.
     ///
     /// Near the mark, the broker lowers the queue limits of slow clients, then refuses new clients with 0x89.
     public var memoryMark = MemoryMark.share(0.8)
-    /// The maximum number of retained messages. Defaults to 1,000,000, or fewer if ``memoryMark`` is low.
+    /// The maximum number of retained messages. Defaults to 1,000,000.
     public var maximumRetainedMessages = 1_000_000
     /// The maximum total size of retained messages, in bytes. Defaults to 1 GiB, or less if ``memoryMark`` is low.
     public var maximumRetainedBytes = 1024 * 1024 * 1024
