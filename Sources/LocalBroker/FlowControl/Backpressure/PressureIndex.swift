@@ -1,8 +1,7 @@
 /// Matches topics against pressured filters. They are indexed, because thousands of abandoned sessions can be full, and
 /// one session can have thousands of filters.
 struct PressureIndex: Sendable {
-    /// The filters with one condition. The index is built again and again while a subscriber is slow, and hashing
-    /// a filter is much faster than sorting it into a `FilterList`.
+    /// The filters with one condition. Hashing a filter is much faster than sorting it into a `FilterList`.
     private struct Filters {
         /// A lookup in `exact` copies the topic, which is not worthwhile for a list that is quickly sorted.
         private static let sortedMax: Int = 64

@@ -8,7 +8,23 @@ final class PressureTable: Sendable {
         case peer(PeerSlot)
     }
 
-    private let sources: Mutex<[Source: [PressuredFilter]]> = Mutex([:])
+    private struct Listing {
+        let filters: [PressuredFilter]
+        let index: PressureIndex
+        /// The bits of its filters' conditions.
+        let conditions: UInt8
+    }
+
+    private struct State {
+        var current: [Source: Listing] = [:]
+        /// Listings that have ended lately, with their age in seconds. A slow subscriber catches up and falls behind
+        /// again and again, and indexing thousands of its filters each time would cost more than its messages.
+        var recent: [Source: (listing: Listing, age: Int)] = [:]
+    }
+
+    private static let recentSeconds: Int = 5
+
+    private let state: Mutex<State> = Mutex(State())
     /// Each source has its own index, so that a change does not rebuild the others.
     private let indexes: Mutex<[Source: PressureIndex]> = Mutex([:])
     /// One bit for each condition in the table, so that publishers normally take no lock.
@@ -17,9 +33,9 @@ final class PressureTable: Sendable {
     /// The filters of this node's own subscribers.
     var local: [PressuredFilter] {
         var lists: [[PressuredFilter]] = []
-        for (source, filters) in self.sources.withLock({ $0 }) {
+        for (source, listing) in self.state.withLock({ $0.current }) {
             switch source {
-            case .shard, .shareGroups: lists.append(filters)
+            case .shard, .shareGroups: lists.append(listing.filters)
             case .peer: break
             }
         }
@@ -34,14 +50,33 @@ final class PressureTable: Sendable {
     /// - Returns: whether the source's filters have changed, apart from their order.
     @discardableResult
     func replace(_ filters: [PressuredFilter], of source: Source) -> Bool {
-        self.sources.withLock { sources in
-            let old = sources[source] ?? []
+        self.state.withLock { state in
+            let old: [PressuredFilter] = state.current[source]?.filters ?? []
             guard filters != old, filters.count != old.count || Set(filters) != Set(old) else { return false }
-            sources[source] = filters.isEmpty ? nil : filters
-            let index = filters.isEmpty ? nil : PressureIndex(filters)
-            self.indexes.withLock { $0[source] = index }
-            self.conditions.store(sources.values.joined().reduce(0) { $0 | Self.bit($1.condition) }, ordering: .relaxed)
+            let listing: Listing? =
+                filters.isEmpty ? nil : Self.listing(of: filters, reusing: state.recent[source]?.listing)
+            if let ended: Listing = exchange(&state.current[source], with: listing) {
+                state.recent[source] = (ended, 0)
+            }
+            self.indexes.withLock { $0[source] = listing?.index }
+            self.conditions.store(state.current.values.reduce(0) { $0 | $1.conditions }, ordering: .relaxed)
             return true
+        }
+    }
+
+    private static func listing(of filters: [PressuredFilter], reusing recent: Listing?) -> Listing {
+        if let recent, recent.filters == filters { return recent }
+        let conditions: UInt8 = filters.reduce(0) { $0 | Self.bit($1.condition) }
+        return Listing(filters: filters, index: PressureIndex(filters), conditions: conditions)
+    }
+
+    /// Frees the listings that are unlikely to return. Call it every second.
+    func onSecond() {
+        self.state.withLock { state in
+            guard !state.recent.isEmpty else { return }
+            state.recent = state.recent.compactMapValues {
+                $0.age < Self.recentSeconds ? ($0.listing, $0.age + 1) : nil
+            }
         }
     }
 

@@ -70,6 +70,7 @@ extension Shard {
         self.wills.renewContested()
         self.releaseOverdueAcknowledgements()
         self.shared.storageFault.update(isFailing: self.shared.storage?.isFailing == true, now: self.now)
+        self.shared.pressure.onSecond()
         self.shared.connectedSubscribers.review(self.shared)
         self.shared.abandoned.review(self.shared, now: self.nowMilliseconds)
         self.awaitSecond()

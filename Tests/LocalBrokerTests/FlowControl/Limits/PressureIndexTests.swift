@@ -53,6 +53,17 @@ struct PressureIndexTests {
         #expect(Set(table.local) == Set(Self.entries(.slow, ["a", "c", "d"])))
     }
 
+    @Test("a listing has no effect after it has ended, and the same effect when it returns", arguments: [0, 10])
+    func returningListing(seconds: Int) {
+        let table = PressureTable()
+        for _ in 0..<2 {
+            #expect(table.replace(Self.entries(.full, ["a"]), of: .shard(0)) && table.hasFullQueue)
+            #expect(table.replace([], of: .shard(0)) && !table.hasFullQueue && table.local.isEmpty)
+            for _ in 0..<seconds { table.onSecond() }
+        }
+        #expect(table.replace(Self.entries(.slow, ["a"]), of: .shard(0)) && !table.hasFullQueue)
+    }
+
     private static func entries(_ condition: PressuredFilter.Condition, _ filters: [String]) -> [PressuredFilter] {
         filters.map { PressuredFilter(condition, filter: Array($0.utf8)) }
     }
