@@ -37,15 +37,13 @@ def pair(cluster, tmp_path):
 
 
 def retains(node, topic, payload, version=5):
-    """Whether a retained QoS 1 message is acknowledged. An MQTT 3 client waits only until a later message is."""
+    """Whether a retained QoS 1 message is acknowledged. A refusal closes the connection of an MQTT 3 client."""
     with Flow(node, "", version=version, clean=True, expiry=0) as flow:
         flow.send(wire.publish(topic, payload, 1, retain=True, version=version))
-        if version == 5:
-            return QUOTA_EXCEEDED not in flow.answer(wire.PUBACK)[1][2:3]
         try:
-            flow.send(wire.publish("later", b"", 1, identifier=2, version=version))
-            return flow.answer(wire.PUBACK)[1][:2] == wire.u16(1)
+            return QUOTA_EXCEEDED not in flow.answer(wire.PUBACK)[1][2:3]
         except OSError:
+            assert version == 4
             return False
 
 
@@ -100,14 +98,15 @@ def test_a_new_retained_message_that_does_not_fit_is_neither_acknowledged_nor_re
     assert retained(first).keys() == retained(second).keys() == {"kept/valve"}
 
 
-def test_an_mqtt_3_message_is_acknowledged_once_a_deletion_makes_room(cluster):
+def test_a_retransmitted_mqtt_3_message_waits_for_room_and_lets_other_messages_pass(cluster):
     node = cluster.node(flags=["--max-retained-messages", "1"])
     put(node, "kept/old", 1, retain=True)
     with Flow(node, "", clean=True) as flow:
-        flow.send(wire.publish("kept/new", b"1", 1, retain=True, version=4))
-        node.wait_for_log("the retained message store is full")
+        flow.send(wire.publish("kept/new", b"1", 1, identifier=7, retain=True, dup=True, version=4))
+        flow.send(wire.publish("alarm", b"fire", 1, identifier=8, version=4))
+        assert flow.answer(wire.PUBACK)[1] == wire.u16(8)
         put(node, "kept/old", "", retain=True)
-        flow.answer(wire.PUBACK)
+        assert flow.answer(wire.PUBACK)[1] == wire.u16(7)
     assert retained(node).keys() == {"kept/new"}
 
 

@@ -187,7 +187,7 @@ def test_publishers_resume_when_the_node_stops_refusing_or_delaying_messages(clu
             later = sensor.publish(READINGS)
             sensor.flush()
             assert sensor.refused.isdisjoint(later)
-            assert sensor.connections == (2 if lasts and sensor.version == 4 else 1)
+            assert sensor.connections == (2 if (lasts or reason.retain) and sensor.version == 4 else 1)
 
         def missing():
             site.drain()

@@ -34,7 +34,7 @@ extension Connection {
         // The message stays unacknowledged, so the client sends it again on its next connection.
         if self.core.isFinishing { return false }
         if self.delayed == nil, !packet.isRepeated, !self.awaitsReplica(packet),
-            self.delivery.refusal(of: message) == nil, !message.retain || !self.lacksRetainedRoom(for: message)
+            self.delivery.refusal(of: message) == nil
         {
             return true
         }
@@ -65,15 +65,15 @@ extension Connection {
     private func refusal(of message: MessageView, _ packet: PublishedPacket) -> Delivery.Refusal? {
         if let refusal = self.delivery.refusal(of: message) { return refusal }
         if self.awaitsReplica(packet) { return .unreplicatedSession }
-        if message.retain, self.lacksRetainedRoom(for: message) { return .retainedFull }
+        if packet.isRepeated, message.retain, self.lacksRetainedRoom(for: message) { return .retainedFull }
         // Hold back a retransmission while writes fail. Its original may have been routed without being stored, and
         // every reconnect would then queue another copy.
         guard packet.isRepeated, let refusal = self.delivery.writeRefusal else { return nil }
         return self.delivery.needsDiskSpace(message) ? refusal : nil
     }
 
-    /// Whether an MQTT 3 client's retained message must wait. An MQTT 5 client gets the store's own refusal instead.
-    @inline(never)
+    /// Whether an MQTT 3 client's retransmitted retained message must wait. Closing each new connection for it would
+    /// keep all of the client's other messages out.
     private func lacksRetainedRoom(for message: MessageView) -> Bool {
         guard self.version != .v5, !message.payload.isEmpty else { return false }
         // The record also has a header, and may name the publisher.
@@ -82,7 +82,7 @@ extension Connection {
         return shared.retained.refusesNewTopic(message.topic, bytes: bytes, room: shared.retainedRoom)
     }
 
-    /// Refuses a message that the retained store has not taken. An MQTT 3 client must send it again.
+    /// Refuses a message that the retained store has not taken. In MQTT 3, that means closing the connection.
     func refuseUnretained(_ packet: PublishedPacket) {
         guard self.version == .v5 else { return self.closeForRetransmission() }
         self.refuse(packet, .quotaExceeded, "the retained message store is full")

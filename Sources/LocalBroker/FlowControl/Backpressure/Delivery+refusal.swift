@@ -14,7 +14,7 @@ extension Delivery {
         /// The publisher has just resumed its session, and the replica could not yet recognize a retransmission.
         case unreplicatedSession
         case queueFull
-        /// An MQTT 3 client's retained message is for a new topic, which does not fit.
+        /// An MQTT 3 client has retransmitted a retained message for a new topic, which still does not fit.
         case retainedFull
     }
 
