@@ -1,3 +1,4 @@
+import NIOCore
 import Synchronization
 
 /// Ends the sessions that have been offline longest, when a queue or a new session lacks room. Safe on any thread.
@@ -45,40 +46,49 @@ final class AbandonedSessions: Sendable {
         let isDeleting: Bool = shared.storage?.space?.isDeletingQueues == true
         guard let demand = self.planner.withLock({ $0.beginRound(isDeleting: isDeleting, now: now) }) else { return }
         self.isInRound.store(true, ordering: .releasing)
-        Task {
-            await self.meet(demand, shared)
-            self.isInRound.store(false, ordering: .releasing)
-        }
+        self.meet(demand, shared) { self.isInRound.store(false, ordering: .releasing) }
     }
 
-    fileprivate func meet(_ demand: RoomDemand, _ shared: BrokerShared) async {
-        let (candidates, now): ([RoomPlanner.Candidate], UInt64) = await self.survey(shared)
-        for candidate in self.planner.withLock({ $0.choose(from: candidates, for: demand, now: now) }) {
-            _ = await shared.query(candidate.location.shard) { Self.end(candidate, on: $0) }
-        }
-    }
-
-    private func survey(_ shared: BrokerShared) async -> (candidates: [RoomPlanner.Candidate], now: UInt64) {
-        let outages: Outages = self.outages
-        var candidates: [RoomPlanner.Candidate] = []
-        var now: UInt64 = 0
-        for index in 0..<shared.shardCount {
-            var next: Int? = 0
-            while let first: Int = next {
-                let part = await shared.query(index) { shard -> ([RoomPlanner.Candidate], Int?, UInt64) in
-                    shard.beginTick()
-                    var found: [RoomPlanner.Candidate] = []
-                    let next: Int? = shard.walkSessions(from: first, stepsMax: 10_000) { session in
-                        if let candidate = Self.candidate(session, on: shard, outages) { found.append(candidate) }
-                        return 0
-                    }
-                    return (found, next, shard.nowMilliseconds)
-                }
-                candidates += part?.0 ?? []
-                (next, now) = (part?.1, part?.2 ?? now)
+    /// Surveys all shards and ends the chosen sessions. `done` is not called if the broker stops meanwhile.
+    fileprivate func meet(_ demand: RoomDemand, _ shared: BrokerShared, done: @escaping @Sendable () -> Void) {
+        self.survey(shard: 0, from: 0, found: [], shared) { candidates, now in
+            for candidate in self.planner.withLock({ $0.choose(from: candidates, for: demand, now: now) }) {
+                shared.mailboxes[candidate.location.shard].post(.command { Self.end(candidate, on: $0) })
             }
+            done()
         }
-        return (candidates, now)
+    }
+
+    /// Continues a survey at one slot of a shard. Each step is short, so that the shard's clients are served in between.
+    private func survey(
+        shard index: Int,
+        from slot: Int,
+        found: [[RoomPlanner.Candidate]],
+        _ shared: BrokerShared,
+        done: @escaping @Sendable ([RoomPlanner.Candidate], _ now: UInt64) -> Void
+    ) {
+        shared.mailboxes[index].post(
+            .command { shard in
+                shard.beginTick()
+                let outages: Outages = self.outages
+                var part: [RoomPlanner.Candidate] = []
+                let next: Int? = shard.walkSessions(from: slot, stepsMax: 10_000) { session in
+                    if let candidate = Self.candidate(session, on: shard, outages) { part.append(candidate) }
+                    return 0
+                }
+                let all: [[RoomPlanner.Candidate]] = found + [part]
+                if let next {
+                    // Pause, as a loop reads its sockets only when no task is ready.
+                    shard.eventLoop.scheduleTask(in: .microseconds(50)) {
+                        self.survey(shard: index, from: next, found: all, shared, done: done)
+                    }
+                } else if index + 1 < shared.shardCount {
+                    self.survey(shard: index + 1, from: 0, found: all, shared, done: done)
+                } else {
+                    done(Array(all.joined()), shard.nowMilliseconds)
+                }
+            }
+        )
     }
 
     private static func candidate(_ session: Session, on shard: Shard, _ outages: Outages) -> RoomPlanner.Candidate? {
@@ -119,7 +129,11 @@ extension Broker {
     ///
     /// - Returns: the sessions that are left.
     package func makeRoom(for demand: RoomDemand) async -> RoomSupply {
-        if !demand.isEmpty { await self.shared.abandoned.meet(demand, self.shared) }
+        if !demand.isEmpty {
+            _ = await self.shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in
+                self.shared.abandoned.meet(demand, self.shared) { respond(true) }
+            }
+        }
         return self.shared.abandoned.withPlanner { $0.own }
     }
 
