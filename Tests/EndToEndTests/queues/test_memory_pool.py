@@ -127,6 +127,12 @@ def test_a_persistent_session_that_does_not_fit_is_refused(cluster, version, cod
     assert refusal.value.code == code
 
 
+def test_a_subscriber_gets_retained_messages_that_together_exceed_its_queue(cluster):
+    node = cluster.node(flags=["--max-queued-bytes", "1M"])
+    assert all(retains(node, f"kept/{number}", bytes(300_000)) for number in range(20))
+    assert len(retained(node)) == 20
+
+
 def test_the_log_and_the_status_show_the_mark(cluster):
     node = cluster.node(flags=["--memory-mark", "300M"])
     assert "the memory high-water mark is 300 MiB" in node.log()

@@ -40,6 +40,11 @@ extension BrokerShared {
     /// The largest `RetainedState.footprint` that fits on every node.
     var retainedRoom: Int { min(self.ownRetainedRoom, self.peerRetainedRoom.load(ordering: .relaxed)) }
 
+    /// The estimated memory of the empty node and its own stored data.
+    var lastingBytes: Int {
+        MemoryBudget.lastingBytes(sessions: self.directory.count, retained: self.retained.withState { $0.footprint })
+    }
+
     private var spareBytes: Int {
         self.memoryBudget.spareBytes(
             sessions: self.sessionsAfterFailover,

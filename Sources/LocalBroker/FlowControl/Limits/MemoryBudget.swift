@@ -47,9 +47,10 @@ struct MemoryBudget: Sendable {
     /// A mark that hardly exceeds the empty node still allows some data.
     private var poolBytes: Int { max(self.markBytes / 5 * 4 - Self.emptyNodeBytes, self.markBytes / 5) }
 
-    /// The memory that one kind of stored data may take, beside that of the other kind.
+    /// The memory that one kind of stored data may take, beside that of the other kind. It keeps its eighth even if
+    /// the other kind was loaded or configured beyond the pool.
     private func room(beside bytes: Int) -> Int {
-        self.markBytes == 0 ? .max : max(0, min(self.poolBytes / 8 * 7, self.poolBytes - bytes))
+        self.markBytes == 0 ? .max : max(self.poolBytes / 8, min(self.poolBytes / 8 * 7, self.poolBytes - bytes))
     }
 
     /// How many sessions fit, including those that the node would adopt.
@@ -59,6 +60,10 @@ struct MemoryBudget: Sendable {
 
     /// The largest `RetainedState.footprint` that fits.
     func retainedRoom(sessions: Int) -> Int { self.room(beside: sessions * Self.sessionBytes) }
+
+    static func lastingBytes(sessions: Int, retained: Int) -> Int {
+        Self.emptyNodeBytes + sessions * Self.sessionBytes + retained
+    }
 
     /// The memory for tombstones. They are outside the pool, so that deleting makes room at once.
     var tombstoneBytes: Int { self.markBytes == 0 ? .max : self.poolBytes / 8 }

@@ -9,7 +9,8 @@ import NIOCore
 ///   level reduces the per-client queue limit by a sixth. Clients with the largest backlogs are thus affected first,
 ///   and those that keep up are not affected. New persistent sessions are refused, because their memory is not freed
 ///   when their clients leave.
-/// - Below 3/4, the level falls slowly. Memory therefore settles in between instead of oscillating.
+/// - Below 3/4, the level falls slowly. Memory therefore settles in between instead of oscillating. If stored data
+///   alone takes more than that, the level falls once little else is in memory.
 /// - Above 15/16, new clients are refused until memory is below 29/32. Sessions can keep it at 7/8 for good, and the
 ///   refusals must end even then.
 ///
@@ -65,14 +66,15 @@ struct MemoryGovernor: Sendable {
         self.markBytes = markBytes
     }
 
-    mutating func onSample(residentBytes: Int, now: NIODeadline) -> Directive {
+    /// - Parameter lastingBytes: the memory that no countermeasure frees.
+    mutating func onSample(residentBytes: Int, lastingBytes: Int = 0, now: NIODeadline) -> Directive {
         let before = self.level
         if residentBytes > self.sheddingBytes {
             // Shedding takes time, so the level is not raised further while memory use is falling.
             if residentBytes >= self.lastBytes { self.level = min(self.level + Self.rise, Self.levelMax) }
             self.fallDue = now + Self.fallInterval
         } else {
-            self.fall(residentBytes, now)
+            self.fall(residentBytes, lastingBytes, now)
         }
         if residentBytes > self.refusalBytes {
             self.refuses = true
@@ -92,9 +94,10 @@ struct MemoryGovernor: Sendable {
         )
     }
 
-    /// Lowers the level once memory is below 3/4 of the mark, and twice as fast below half of it.
-    private mutating func fall(_ residentBytes: Int, _ now: NIODeadline) {
-        guard self.level > 0, residentBytes < self.markBytes / 4 * 3, now >= self.fallDue ?? now else { return }
+    /// Lowers the level once memory is plentiful again, and twice as fast below half of the mark.
+    private mutating func fall(_ residentBytes: Int, _ lastingBytes: Int, _ now: NIODeadline) {
+        let calmBytes: Int = max(self.markBytes / 4 * 3, lastingBytes + self.markBytes / 16)
+        guard self.level > 0, residentBytes < calmBytes, now >= self.fallDue ?? now else { return }
         self.level = max(self.level - (residentBytes < self.markBytes / 2 ? 2 : 1), 0)
         self.fallDue = now + Self.fallInterval
     }

@@ -33,7 +33,11 @@ final class MemoryWatch {
         let before = (self.governor.level, self.governor.refuses)
         let mark: Int = Self.markBytes(self.shared)
         if mark != self.governor.markBytes { self.governor = MemoryGovernor(markBytes: mark) }
-        let directive = self.governor.onSample(residentBytes: resident, now: .now())
+        let directive = self.governor.onSample(
+            residentBytes: resident,
+            lastingBytes: self.shared.lastingBytes,
+            now: .now()
+        )
         self.shared.refusesSessionsForMemory.store(directive.refusesSessions, ordering: .relaxed)
         if (directive.level, directive.refuses) != before {
             self.shared.refusesForMemory.store(directive.refuses, ordering: .relaxed)

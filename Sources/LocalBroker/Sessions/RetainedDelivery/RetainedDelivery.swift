@@ -4,6 +4,10 @@ import Protocol
 struct RetainedDelivery: Sendable {
     /// How many messages one lookup returns at most.
     static let chunkCount = 64
+    /// A replay pauses while the client has more unacknowledged data than this, because its queue holds copies.
+    static let queuedBytesMax: Int = 4 << 20
+    /// A larger message waits until the socket takes data, instead of joining the rest of its chunk in the send buffer.
+    static let smallMessageBytes: Int = 16 << 10
 
     var filter: [UInt8]
     var options: SubscriptionOptions
@@ -63,6 +67,15 @@ extension Connection {
         return false
     }
 
+    /// Whether a retained message can be sent now, without being dropped or piling up in memory. If not, an
+    /// acknowledgement or a writable socket continues the replay.
+    fileprivate func takes(_ entry: RetainedEntry, of replay: RetainedDelivery, _ session: Session) -> Bool {
+        guard entry.recordCount <= RetainedDelivery.smallMessageBytes || self.acceptsMessages else { return false }
+        let queued: Int = session.state.queue.byteCount
+        return replay.options.qos == 0 || queued == 0
+            || queued <= RetainedDelivery.queuedBytesMax && self.shard.hasRoom(for: entry.recordCount, in: session)
+    }
+
     private func sendRetainedChunks(to session: Session) {
         var context = PublishContext()
         while self.acceptsMessages, let replay = session.state.retained.first, self.linkHasRoom(for: session) {
@@ -71,6 +84,7 @@ extension Connection {
             }
             let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
             self.shard.replayTurns.spend(chunk.work(limit: self.shard.retainedChunkCount))
+            if let first: RetainedEntry = chunk.entries.first, !self.takes(first, of: replay, session) { return }
             let identifier: UInt32 = replay.subscriptionIdentifier
             let next = self.shard.forEachMessage(in: chunk, of: replay, for: session, pacedBy: self) { message, qos in
                 guard qos != .atMostOnce else {
@@ -120,7 +134,7 @@ extension Shard {
 
     /// Calls `body` with each message that the session may receive, and the QoS to send it with.
     ///
-    /// - Parameter connection: ends the chunk early when its link has no more room.
+    /// - Parameter connection: ends the chunk early when its link or queue has no more room.
     /// - Returns: where the replay continues.
     @discardableResult
     func forEachMessage(
@@ -139,7 +153,9 @@ extension Shard {
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
         session.replaySerial = self.shared.wills.serial
         for entry in chunk.entries where !replay.replayed.contains(entry) {
-            if let connection, connection.pacer.room <= roomMin { return RetainedCursor(key: entry.topic) }
+            if let connection, connection.pacer.room <= roomMin || !connection.takes(entry, of: replay, session) {
+                return RetainedCursor(key: entry.topic)
+            }
             self.withMessage(of: entry, for: session) { message in
                 self.delivery.beginMessage()
                 guard self.delivery.hook?.allows(message, to: session, nowMilliseconds: self.nowMilliseconds) != false

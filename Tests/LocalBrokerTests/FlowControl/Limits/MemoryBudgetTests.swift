@@ -46,7 +46,7 @@ struct MemoryBudgetTests {
     func reserve() {
         let budget = Self.budget(mebibytes: 256)
         #expect(budget.retainedRoom(sessions: budget.sessionCount(retained: 0)) > 13 << 20)
-        #expect(budget.sessionCount(retained: budget.retainedRoom(sessions: 0)) > 7_000)
+        #expect(budget.sessionCount(retained: 1 << 30) > 7_000)
     }
 
     @Test("sessions that a failover would add, and a peer with less memory, leave less room for retained messages")
@@ -121,6 +121,16 @@ struct MemoryBudgetTests {
             #expect(isRefused)
             #expect(try await eventually { !broker.broker.hasSession(of: "new\(attempt)") })
         }
+    }
+
+    @Test("the memory level falls again although a full pool keeps memory above 3/4 of the mark", arguments: [0, 2560])
+    func fullPool(lastingBytes: Int) {
+        var governor = MemoryGovernor(markBytes: 3200)
+        for (second, bytes) in ([2900] + Array(repeating: 2600, count: 10)).enumerated() {
+            let now = NIODeadline.uptimeNanoseconds(0) + .seconds(Int64(second))
+            _ = governor.onSample(residentBytes: bytes, lastingBytes: lastingBytes, now: now)
+        }
+        #expect((governor.level == 0) == (lastingBytes > 0))
     }
 
     @Test("between 7/8 and 15/16 of the memory high-water mark, only new persistent sessions are refused")
