@@ -560,7 +560,7 @@ def test_backlog_that_fills_the_disk_drains_while_incoming_messages_wait(gateway
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(tmp_path / "gateway")
     request.addfinalizer(disk.unmount)
-    node = gateway(remote.url, out=["queue/#"], in_=["commands/#"])
+    node = gateway(remote.url, out=["queue/#"], in_=["commands/#"], queue_size="1G")
     topics = fill(node, size=200_000)
     command_payload = bytes(400_000)
     connection = remote.accept(ReceiveMaximum=1)
