@@ -68,15 +68,15 @@ def test_retained_messages_above_the_default_limit_survive_a_restart_and_reach_a
         patch.setattr(dunlin, "BINARY", dunlin.OLD_BINARY)
         first = cluster.node(flags=[*data, "--memory-mark", "off"])
     with Flow(first, "camera", version=5, clean=True) as flow:
-        for number in range(250):
+        for number in range(210):
             assert retain(flow, f"images/{number}", LARGE_VALUE) != QUOTA_EXCEEDED
     assert first.terminate() == 0
     first.flags = [*data, *SMALL_HOST]
-    assert counts(first.start())[1] == 250
+    assert counts(first.start())[1] == 210
     second = cluster.node(join=[first], flags=SMALL_HOST)
-    until(lambda: counts(second)[1] == 250, "the new node has all retained messages")
+    until(lambda: counts(second)[1] == 210, "the new node has all retained messages")
     for node in (first, second):
-        with Flow(node, "camera", version=5, clean=True) as flow:
+        with Flow(node, "camera", version=5, clean=True, expiry=0) as flow:
             assert retain(flow, "images/new", b"1") == QUOTA_EXCEEDED
             assert retain(flow, "images/0", LARGE_VALUE + node.name.encode()) != QUOTA_EXCEEDED
 

@@ -135,7 +135,7 @@ def test_a_subscriber_gets_retained_messages_that_together_exceed_its_queue(clus
 
 def test_the_log_and_the_status_show_the_mark(cluster):
     node = cluster.node(flags=["--memory-mark", "300M"])
-    assert "the memory high-water mark is 300 MiB" in node.log()
+    node.wait_for_log("the memory high-water mark is 300 MiB")
     assert status(node)["broker"]["memory_mark_bytes"] == 300 << 20
     assert "high-water mark 300" in admin(node, "status").stdout
 
@@ -173,6 +173,16 @@ def test_a_small_pair_holds_its_capacity_through_a_failover(pair, sessions, valu
     wait_for_adoption(second)
     assert (status(second)["broker"]["clients_disconnected"], retained_count(second)) == (sessions, values)
     assert peak_bytes(second) < HOST_BYTES
+
+
+@pytest.mark.full
+def test_loading_large_retained_messages_takes_little_more_memory_than_they_do(cluster, tmp_path):
+    node = cluster.node(flags=["--data", str(tmp_path / "data")])
+    empty_bytes = peak_bytes(node)
+    assert all(retains(node, f"kept/{number}", bytes(500_000)) for number in range(200))
+    node.kill()
+    assert retained_count(node.start()) == 200
+    assert peak_bytes(node) - empty_bytes < 140_000_000
 
 
 @pytest.mark.full

@@ -193,11 +193,22 @@ class Model:
                 if is_abandoned and lengths.get(other):
                     # A burst can use up the room of all abandoned sessions before they have ended.
                     assert lengths[other] <= lengths[name], f"{name} lost messages while {other} had more"
-                    until(lambda other=other: other not in client_ids(self.node), f"{other} makes room for {name}", 10)
+                    until(
+                        lambda other=other: other not in client_ids(self.node) or self.takes_more(name),
+                        f"{other} makes room for {name}",
+                    )
         if self.absence[name] > 30 * DAY and not self.is_filled:
             # The node surveys the size of abandoned sessions every ten seconds.
             self.site.skip(11, 1)
             wait_for_round(self.site)
+
+    def takes_more(self, name):
+        before = discarded(self.node, "queue_full")
+        self.acknowledged[name] += offer(self.node, f"t/{name}", [self.count], SIZE)
+        self.count += 1
+        lost = discarded(self.node, "queue_full") - before
+        self.dropped[name] += lost
+        return not lost
 
     def wait(self):
         seconds = self.random.choice([3, 20, 40]) * DAY

@@ -48,6 +48,7 @@ def test_three_nodes_with_only_the_join_flag_lose_nothing(start, failing):
 
 def test_a_lone_node_says_what_it_remembers_and_how_to_start_afresh(start, state_home):
     first = start()
+    first.wait_for_log("accepting clients")
     assert f"storing data in {state_home}/dunlin/n1" in first.log() and "earlier run" not in first.log()
     second = start(join=[first])
     wait_for_copies([first, second])
@@ -55,7 +56,7 @@ def test_a_lone_node_says_what_it_remembers_and_how_to_start_afresh(start, state
     put(first, "state", "on", retain=True)
     second.kill()
     first.kill()
-    (line,) = [line for line in first.start().log().splitlines() if "earlier run" in line]
+    line = first.start().wait_for_log(".*earlier run.*")[0]
     assert f"stop the node and delete {state_home}/dunlin/n1" in line
     assert "members=n2" in line and "sessions=1" in line and "retained=1" in line
 

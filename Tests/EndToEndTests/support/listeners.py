@@ -70,6 +70,6 @@ def start_and_check(*flags):
             timeout=PATIENCE,
             env=ENVIRONMENT,
         )
-        for command in ([BINARY, "--control-socket", "off"], CHECK)
+        for command in ([BINARY, "--control-socket", "off", "--log-level", "warning"], CHECK)
     ]
     return [(end.returncode, end.stderr) for end in ends]

@@ -111,8 +111,8 @@ struct ChangeOverlay: Sendable {
     ///
     /// - Parameters:
     ///   - session: restricts the page to one session, as `rows` must do too.
-    ///   - messageBytesMax: a page of messages ends with the one that reaches this total size.
-    ///   - rows: reads a number of rows after a key. Only a page of messages may be short before the end of the table.
+    ///   - messageBytesMax: a page of queued or retained messages ends with the one that reaches this total size.
+    ///   - rows: reads a number of rows after a key. Only such a page may be short before the end of the table.
     func read(
         _ table: StorageTable,
         after key: StorageKey?,
@@ -129,11 +129,12 @@ struct ChangeOverlay: Sendable {
         var step: Int = 1
         while true {
             let stored: [StoredValue] = try rows(cursor, count)
-            let end: StorageKey? = stored.count < count && table != .messages ? nil : stored.last?.key
+            let end: StorageKey? =
+                stored.count < count && table != .messages && table != .retained ? nil : stored.last?.key
             let added: [(key: RowKey, value: StoredValue)] = self.puts(table, after: cursor, through: end, of: session)
             for value in Self.merge(stored.filter { self.keeps($0) }, added) {
                 page.append(value)
-                if case .message(let message) = value { bytes += message.record.count }
+                bytes += value.recordBytes
                 if page.count == limit || bytes >= messageBytesMax { return page }
             }
             guard let end else { return page }

@@ -5,7 +5,7 @@ enum SQLiteRows {
 
     /// Values after a key.
     ///
-    /// - Parameter messageBytesMax: a page of messages ends with the one that reaches this total size.
+    /// - Parameter messageBytesMax: a page of queued or retained messages ends with the one that reaches this total size.
     static func read(
         _ table: StorageTable,
         from key: StorageKey?,
@@ -23,7 +23,7 @@ enum SQLiteRows {
         do {
             try self.forEach(table, "\(condition) ORDER BY \(list) LIMIT ?", arguments, database) { value in
                 values.append(value)
-                if case .message(let message) = value { bytes += message.record.count }
+                bytes += value.recordBytes
                 if bytes >= messageBytesMax { throw PageFull() }
             }
         } catch is PageFull {
@@ -207,5 +207,16 @@ enum SQLiteRows {
 
     private static func number(_ row: Row, _ index: CInt) -> UInt64? {
         row.integer(index).map { UInt64(stored: $0) }
+    }
+}
+
+extension StoredValue {
+    /// The size of a queued or retained message; 0 for other values.
+    var recordBytes: Int {
+        switch self {
+        case .message(let message): message.record.count
+        case .retained(let retained): retained.record.count
+        default: 0
+        }
     }
 }
