@@ -48,6 +48,7 @@ def retains(node, topic, payload, version=5):
 
 
 def retained(node):
+    wait_for_admission(node)
     with Flow(node, "", clean=True) as flow:
         messages = []
         flow.subscribe("kept/#", 1, messages.append)
@@ -64,6 +65,11 @@ def retained_count(node):
 
 def peak_bytes(node):
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
+
+
+def wait_for_admission(node):
+    """A node refuses new clients and subscriptions until it has freed the memory of a burst or a failover."""
+    until(lambda: admin(node, "status", "--ready").returncode == 0, f"{node.name} accepts clients")
 
 
 def fill_sessions(node, prefix, count_max, version=4):
@@ -152,9 +158,11 @@ def test_the_queues_of_nodes_without_data_directories_obey_the_mark(pair):
     nodes = pair(SMALL_HOST, has_data=False)
     for number in range(10):
         leave_session(nodes[number % 2], f"consumer{number}", f"to/{number}")
-    for _, number in itertools.product(range(50), range(10)):
-        put(nodes[number % 2], f"to/{number}", *["x" * 20_000] * 50)
+    with Flow(nodes[0], "", clean=True) as first, Flow(nodes[1], "", clean=True) as second:
+        for _, number in itertools.product(range(2500), range(10)):
+            (first, second)[number % 2].publish(f"to/{number}", bytes(20_000))
     for node in nodes:
+        wait_for_admission(node)
         assert peak_bytes(node) < HOST_BYTES
         put(node, "plant", 1)
 
@@ -229,6 +237,7 @@ def test_a_pair_at_its_limits_keeps_what_it_acknowledged_through_a_stall_and_a_f
     wait_for_adoption(stalled)
     assert status(stalled)["broker"]["clients_disconnected"] == len(sessions)
     for name in queues:
+        wait_for_admission(stalled)
         expect_numbers(stalled, name, range(500))
     with Flow(stalled, chance.choice(sessions)) as flow:
         assert flow.session_present
