@@ -69,11 +69,15 @@ struct DataBackupTests {
             let copy = try await SQLiteStorage.open(directory: "\(directory)/copy")
             #expect(copy.damage == nil)
             var numbers: [Character: [Int]] = [:]
-            for value in try await copy.read(.retained, after: nil, limit: .max) {
-                guard case .retained(let value) = value else { continue }
-                let topic = String(decoding: value.topic, as: UTF8.self)
-                numbers[topic.first ?? "?", default: []].append(Int(topic.dropFirst(2)) ?? 0)
-            }
+            var key: StorageKey?
+            repeat {
+                let page = try await copy.read(.retained, after: key, limit: .max)
+                for case .retained(let value) in page {
+                    let topic = String(decoding: value.topic, as: UTF8.self)
+                    numbers[topic.first ?? "?", default: []].append(Int(topic.dropFirst(2)) ?? 0)
+                }
+                key = page.last?.key
+            } while key != nil
             try await copy.close()
             let last = try #require(numbers["a"]?.max())
             #expect(last >= before)
