@@ -16,7 +16,7 @@
 # "down" before "up". If you use your own cluster key file, delete the DUNLIN_CLUSTER_SECRET line below.
 #
 # If your running cluster has no service named node1, copy its data BEFORE you run "up" or "down" with this file:
-# docs/reference/upgrading-to-0.3.md#moving-data-into-the-named-volumes.
+# CHANGELOG.md#moving-data-into-the-named-volumes.
 #
 # To add settings, passwords, ACLs or certificates, put them in a directory named "dunlin" next to this file and enable
 # the lines that start with "#-". Mount the directory, not individual files, or the node will not see files that are

@@ -8,7 +8,7 @@ import yaml
 
 import support.site
 from support.documentation import section
-from support.dunlin import PATIENCE, until
+from support.dunlin import PATIENCE, ROOT, until
 from support.initial_settings import initial_settings
 from support.recipes import blocks
 from support.released_sites import DNS_NAME, INVITATION, SITES, VIRTUAL, restore
@@ -46,8 +46,8 @@ def expect_service(hosts, release):
 
 
 def follow_upgrade_notes(hosts, release):
-    versions = section("operations/upgrading.md", "Versions")
-    notes = versions.partition(f"\n### From {release}\n")[2].partition("\n### ")[0]
+    changelog = (ROOT / "CHANGELOG.md").read_text()
+    notes = changelog.partition(f"\n### Upgrading from {release}\n")[2].partition("\n### ")[0]
     for host, steps in zip(hosts, blocks(notes), strict=True):
         host.run(steps)
     wait_for_pair(hosts)
