@@ -6,7 +6,7 @@ import time
 from support.control_socket import query
 from support.dunlin import until
 
-# The shortest timeout with which a SUBACK waits for other nodes (docs/reference/failover.md).
+# The shortest timeout with which a SUBACK waits for other nodes (docs/internals/failover-timing.md).
 SUBACK_WAIT_SECONDS = 0.1
 
 
