@@ -18,7 +18,9 @@ from pathlib import Path
 from cluster import ROOT, Client, Node, are_in_step, cluster, until
 from published_tables import rewrite, table
 
-PAGE: Path = ROOT / "docs/reference/capacity.md"
+PAGE: Path = ROOT / "docs/reference/performance.md"
+# publish.py rewrites the blocks of the same page that have the default marker.
+MARKER: str = "measured separately"
 VALUES: int = 1000
 VALUE_BYTES: int = 10_000
 OPERATIONS: int = 200
@@ -92,7 +94,7 @@ def main() -> int:
     parser.add_argument("--node", default=str(ROOT / ".build/release/node"), help="the Dunlin binary")
     parser.add_argument("--sizes", type=int, nargs="+", default=[2, 5, 9, 10, 20], help="the numbers of nodes")
     parser.add_argument("--directory", default="/var/tmp", help="where to create the data directories")
-    parser.add_argument("--write", action="store_true", help="rewrite the table of the capacity page")
+    parser.add_argument("--write", action="store_true", help="rewrite its table on the performance page")
     options = parser.parse_args()
     if min(options.sizes) < 2:
         parser.error("a cluster has at least 2 nodes")
@@ -101,7 +103,7 @@ def main() -> int:
     text = table(["nodes", *map(str, options.sizes)], rows)
     print(text)
     if options.write:
-        PAGE.write_text(rewrite(PAGE.read_text(), {"cluster-size": text}))
+        PAGE.write_text(rewrite(PAGE.read_text(), {"cluster-size": text}, MARKER))
     return int(any(result["join"] > 1.5 or result["replicas"] > 2 for result in results))
 
 

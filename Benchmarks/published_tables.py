@@ -24,7 +24,7 @@ MOSQUITTO_ROWS: dict[str, str] = {
 }
 # The devices, nodes and messages per second of each sizing example.
 EXAMPLES: list[tuple[int, int, int]] = [(100, 2, 20), (10_000, 3, 1000), (100_000, 3, 20_000)]
-BLOCK: re.Pattern[str] = re.compile(r"^(<!-- measured: ([\w-]+) -->\n).*?^(<!-- end -->)$", re.MULTILINE | re.DOTALL)
+MARKER: str = "measured"
 
 
 def number(value: float) -> str:
@@ -253,15 +253,19 @@ def render(parts: Parts, origin: dict[str, str]) -> dict[str, str]:
     }
 
 
-def block_names(page: str) -> list[str]:
-    return [match[2] for match in BLOCK.finditer(page)]
+def block_pattern(marker: str) -> re.Pattern[str]:
+    return re.compile(rf"^(<!-- {marker}: ([\w-]+) -->\n).*?^(<!-- end -->)$", re.MULTILINE | re.DOTALL)
 
 
-def rewrite(page: str, blocks: dict[str, str]) -> str:
+def block_names(page: str, marker: str = MARKER) -> list[str]:
+    return [match[2] for match in block_pattern(marker).finditer(page)]
+
+
+def rewrite(page: str, blocks: dict[str, str], marker: str = MARKER) -> str:
     """Raises `ValueError` for an unknown block, and for a missing end marker, which would delete the text after it."""
-    names = block_names(page)
-    if len(names) != page.count("<!-- measured:"):
+    names = block_names(page, marker)
+    if len(names) != page.count(f"<!-- {marker}:"):
         raise ValueError("a block has no end marker")
     if unknown := [name for name in names if name not in blocks]:
         raise ValueError(f"unknown block: {', '.join(unknown)}")
-    return BLOCK.sub(lambda match: f"{match[1]}\n{blocks[match[2]]}\n\n{match[3]}", page)
+    return block_pattern(marker).sub(lambda match: f"{match[1]}\n{blocks[match[2]]}\n\n{match[3]}", page)

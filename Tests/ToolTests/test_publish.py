@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+import cluster_size
 import publish
 import published_tables
 from published_tables import block_names, duration, number, render, rewrite
@@ -126,6 +127,13 @@ def test_every_generated_block_appears_on_exactly_one_page_and_has_rows_of_equal
     names = [name for page in publish.PAGES for name in block_names((publish.ROOT / page).read_text())]
     assert sorted(names) == sorted(blocks)
     assert all(len({line.count("|") for line in block.splitlines()}) == 1 for block in blocks.values())
+
+
+def test_the_table_of_cluster_sizes_and_the_published_tables_are_rewritten_independently():
+    page = cluster_size.PAGE.read_text()
+    sizes = rewrite(page, {"cluster-size": "new sizes"}, cluster_size.MARKER)
+    assert sizes.count("new sizes") == 1 and block_names(sizes) == block_names(page)
+    assert "new sizes" in rewrite(sizes, render(RAW, ORIGIN))
 
 
 def test_rewriting_a_page_changes_only_the_text_between_its_markers():

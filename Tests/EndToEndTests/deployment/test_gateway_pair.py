@@ -166,7 +166,7 @@ FAULTS = {
 @pytest.mark.parametrize("network", [3], indirect=True)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_client_resumes_its_session_at_the_virtual_address_after_its_gateway_fails(network, pair, fault):
-    """Also prints the interruption, for docs/reference/failover.md."""
+    """Also prints the interruption, for docs/reference/performance.md."""
     owner, other = pair
 
     def resume():
