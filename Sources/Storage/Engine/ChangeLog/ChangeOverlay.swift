@@ -27,8 +27,9 @@ struct ChangeOverlay: Sendable {
 
     var count: Int { self.tables.reduce(self.deletedSessions.count + self.deletedRetained.count) { $0 + $1.count } }
 
-    /// Whether few changes have cancelled or replaced each other, as when offline queues grow or drain.
-    var isMostlyLive: Bool { self.count * 4 > self.sequence * 3 }
+    /// Whether few changes have cancelled or replaced each other, as when offline queues grow or drain. Retained messages
+    /// do not count: their rows are scattered over the table, so each commit would rewrite a page for each of them.
+    var isMostlyLive: Bool { (self.count - self.count(in: .retained)) * 4 > self.sequence * 3 }
 
     func count(in table: StorageTable) -> Int { self.tables[Self.index(table)].count }
 
