@@ -27,6 +27,8 @@ package struct RetainedChunk<Cursor: Sendable>: Sendable {
     package var entries: [RetainedEntry]
     /// `nil` at the end. A chunk may be empty without being the last, because the work per chunk is also bounded.
     package var next: Cursor?
+    /// The work of a search in topic order, as the number of entries that it would have been allowed to return.
+    var effort: Int = 0
 }
 
 extension RetainedChunk<RetainedCursor> {

@@ -27,6 +27,8 @@ struct RetainedFilter {
 
     private let bytes: [UInt8]
     private let levels: [Level]
+    /// The signature of the literal levels.
+    private(set) var signature: TopicSignature = TopicSignature()
 
     /// Precondition: the filter is valid.
     init(_ filter: [UInt8]) {
@@ -43,6 +45,9 @@ struct RetainedFilter {
             start = end + 1
         }
         self.levels = levels
+        for case (let position, .literal(let range)) in levels.enumerated() {
+            filter.withUnsafeBytes { self.signature.insert(UnsafeRawBufferPointer(rebasing: $0[range]), at: position) }
+        }
     }
 
     /// The key at which a walk begins: the filter's levels before its first wildcard. No earlier topic can match.

@@ -21,6 +21,7 @@ struct RetainedState {
 
     var limits: RetainedLimits
     private var slots: [RetainedEntry?] = []
+    private var signatures: [TopicSignature] = []
     private var freeSlots: [UInt32] = []
     private(set) var byTopic = RetainedIndex()
     private var byHash = RetainedHashIndex()
@@ -68,6 +69,16 @@ struct RetainedState {
 
     func positionByTopic(_ key: UnsafeRawBufferPointer) -> RetainedIndex.Position {
         self.byTopic.lowerBound { self.precedes($0, key) }
+    }
+
+    /// The position after this one, or a later one if the topics in between lack the signature.
+    func position(after position: RetainedIndex.Position, with signature: TopicSignature) -> RetainedIndex.Position {
+        // The pointer does not leave the closure. It saves reference counting for each topic.
+        self.signatures.withUnsafeBufferPointer { signatures in
+            self.byTopic.position(from: self.byTopic.position(after: position)) {
+                signatures[Int($0)].contains(signature)
+            }
+        }
     }
 
     func entry(_ topic: UnsafeRawBufferPointer) -> RetainedEntry? {
@@ -200,7 +211,9 @@ struct RetainedState {
         } else {
             slot = UInt32(self.slots.count)
             self.slots.append(new)
+            self.signatures.append(TopicSignature())
         }
+        self.signatures[Int(slot)] = new.withTopic { TopicSignature($0) }
         self.byTopic.insert(slot, at: new.withTopic { self.positionByTopic($0) })
         self.byHash.insert(new.topicHash, slot, at: position)
         self.account(new, by: 1)

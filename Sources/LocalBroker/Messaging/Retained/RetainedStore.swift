@@ -174,7 +174,7 @@ package final class RetainedStore: Sendable {
         }
         let filter = RetainedFilter(filter)
         let start = cursor == .start ? RetainedCursor(key: filter.firstKey) : cursor
-        return self.walk(from: start, limit: limit) { entry in
+        return self.walk(from: start, limit: limit, signature: filter.signature) { entry in
             let decision = entry.withTopic { filter.evaluate($0) }
             return (decision, decision == .match && Self.isVisible(entry, nowMilliseconds))
         }
@@ -204,6 +204,7 @@ package final class RetainedStore: Sendable {
     private func walk(
         from cursor: RetainedCursor,
         limit: Int,
+        signature: TopicSignature = TopicSignature(),
         _ evaluate: (RetainedEntry) -> (decision: RetainedFilter.Decision, isTaken: Bool)
     ) -> RetainedChunk<RetainedCursor> {
         precondition(limit > 0)
@@ -211,7 +212,7 @@ package final class RetainedStore: Sendable {
             var entries: [RetainedEntry] = []
             var steps = limit * Self.stepsPerEntry
             var position = cursor.key.withUnsafeBytes { state.positionByTopic($0) }
-            while let entry = state.entry(atTopicPosition: position) {
+            search: while let entry = state.entry(atTopicPosition: position) {
                 if entries.count == limit || steps == 0 {
                     return RetainedChunk(entries: entries, next: RetainedCursor(key: entry.topic))
                 }
@@ -224,24 +225,23 @@ package final class RetainedStore: Sendable {
                 case .match:
                     position = state.byTopic.position(after: position)
                 case .skip(let key):
-                    position = Self.seek(state, from: position, to: key)
+                    position = Self.seek(state, from: state.position(after: position, with: signature), to: key)
                 case .end:
-                    return RetainedChunk(entries: entries, next: nil)
+                    break search
                 }
             }
-            return RetainedChunk(entries: entries, next: nil)
+            return RetainedChunk(entries: entries, next: nil, effort: limit - steps / Self.stepsPerEntry)
         }
     }
 
-    /// Finds the first topic at or after a key. The next topic is checked first, because it often qualifies, whereas a
-    /// search takes twenty comparisons.
+    /// Finds the first topic at or after a key. The topic at `next` is checked first, because it often qualifies,
+    /// whereas a search takes twenty comparisons.
     private static func seek(
         _ state: borrowing RetainedState,
-        from position: RetainedIndex.Position,
+        from next: RetainedIndex.Position,
         to key: [UInt8]
     ) -> RetainedIndex.Position {
         key.withUnsafeBytes { key in
-            let next = state.byTopic.position(after: position)
             guard let entry = state.entry(atTopicPosition: next), entry.withTopic({ TopicOrder.precedes($0, key) })
             else {
                 return next

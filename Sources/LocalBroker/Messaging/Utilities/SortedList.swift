@@ -26,6 +26,18 @@ struct SortedList<Element> {
         return Position(leaf: position.leaf + 1, offset: 0)
     }
 
+    /// Skips the elements that fail a test, from `position` on, but at most to the end of the following leaf.
+    func position(from position: Position, skippingUntil isWanted: (Element) -> Bool) -> Position {
+        let end: Int = min(position.leaf + 2, self.leaves.count)
+        for leaf in position.leaf..<max(position.leaf, end) {
+            let start: Int = leaf == position.leaf ? position.offset : 0
+            if let offset: Int = self.leaves[leaf][start...].firstIndex(where: isWanted) {
+                return Position(leaf: leaf, offset: offset)
+            }
+        }
+        return Position(leaf: end, offset: 0)
+    }
+
     /// The first position whose element does not precede the sought one.
     func lowerBound(_ precedes: (Element) -> Bool) -> Position {
         // New elements mostly belong at the end.

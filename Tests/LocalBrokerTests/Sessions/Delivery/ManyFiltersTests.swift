@@ -105,7 +105,10 @@ struct ManyFiltersTests {
                 _ = shard.delivery.publish(message, PublishContext())
             }
         }
-        let filters = (0..<100).map { Subscription(filter: "+/other\($0)", maximumQoS: .atMostOnce) }
+        // Every topic has the filters' only literal level, so no signature rules it out.
+        let filters = (1...100).map {
+            Subscription(filter: "+/value" + String(repeating: "/+", count: $0), maximumQoS: .atMostOnce)
+        }
         let client = try broker.connect("c", .subscribe(Subscribe(packetID: 1, subscriptions: filters)))
         let found: Session? = shard.sessions[ClientID(text: "c")]
         let session = try #require(found)
