@@ -41,7 +41,8 @@ def open_sockets(node):
 def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_precedes_the_next_connection(
     cluster, retain, suffix, is_reset
 ):
-    node = cluster.node(flags=["--shards", "1"])
+    # All sockets are open before the first client sends CONNECT, which can take long on a busy machine.
+    node = cluster.node(flags=["--shards", "1", "--connect-timeout", "600"])
     with contextlib.ExitStack() as stack:
         monitor = stack.enter_context(Raw(node.mqtt))
         monitor.connect("monitor")
