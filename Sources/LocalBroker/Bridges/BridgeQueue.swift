@@ -252,7 +252,7 @@ struct BridgeQueue {
 
     func drop(_ oldest: SessionQueue.Entry) {
         if oldest.retain {
-            self.session.state.queue.withBytes(of: oldest) {
+            self.session.state.queue.withRecord(of: oldest) {
                 MessageRecord.read($0).map(MissedRetained(queue: self).add)
             }
         }

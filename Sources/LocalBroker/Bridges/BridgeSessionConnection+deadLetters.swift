@@ -53,7 +53,7 @@ extension BridgeSessionConnection {
         var count: Int = 0
         while count < limit, queue.hasRoomForRetained, let entry = source.session.state.queue.nextWaiting() {
             var isDone: Bool = true
-            source.session.state.queue.withBytes(of: entry) { record in
+            source.session.state.queue.withRecord(of: entry) { record in
                 guard var message: MessageView = MessageRecord.read(record) else { return }
                 message.properties = DeadLetter.split(message.properties).own
                 // An outdated value must not replace the current one at the remote broker.

@@ -102,7 +102,7 @@ package final class BridgeSessionConnection {
     func withInFlight(_ packetID: UInt16, _ body: (SessionQueue.Entry, MessageView) -> Void) {
         guard let session = self.session, let index = session.state.queue.find(packetID) else { return }
         let entry: SessionQueue.Entry = session.state.queue.entries[index]
-        session.state.queue.withBytes(of: entry) { record in
+        session.state.queue.withRecord(of: entry) { record in
             if let message: MessageView = MessageRecord.read(record) { body(entry, message) }
         }
     }

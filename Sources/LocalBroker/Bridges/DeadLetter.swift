@@ -17,7 +17,7 @@ package struct DeadLetter: Sendable {
     package let time: UInt64
     package let reason: String
 
-    init?(record: UnsafeRawBufferPointer) {
+    init?(record: RecordView) {
         guard let message: MessageView = MessageRecord.read(record) else { return nil }
         let note: String = String(decoding: Self.split(message.properties).note, as: UTF8.self)
         self.topic = String(decoding: message.topic.prefix(Self.textBytesMax), as: UTF8.self)
@@ -95,7 +95,7 @@ extension Broker {
                 includesPostponed: true
             ) { [letters] page in
                 // A dead letter copies what it needs from the record.
-                respond(letters + page.compactMap { $0.record.withUnsafeBytes { DeadLetter(record: $0) } })
+                respond(letters + page.compactMap { $0.withRecord { DeadLetter(record: $0) } })
             }
         )
     }

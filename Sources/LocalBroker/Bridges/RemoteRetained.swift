@@ -26,7 +26,7 @@ struct RemoteRetained {
         }
         let log: SessionQueue = queue.session.state.queue
         for entry in log.entries where entry.retain && entry.state != .done {
-            log.withBytes(of: entry) { record in
+            log.withRecord(of: entry) { record in
                 if let message = MessageRecord.read(record) { self.queuedTopics.insert(StableHash.hash(message.topic)) }
             }
         }

@@ -23,7 +23,7 @@ extension UnfinishedExchanges {
                 guard remaining > 0 else { break }
                 if let ledger = state.ledger, ledger.isRestored, !ledger.mayHaveSent(entry.packetID) { continue }
                 var expiry: UInt32?
-                log.withBytes(of: entry) {
+                log.withRecord(of: entry) {
                     expiry = MessageRecord.read($0)?.remainingExpiry(nowMilliseconds: nowMilliseconds)
                 }
                 guard expiry != 0 else {

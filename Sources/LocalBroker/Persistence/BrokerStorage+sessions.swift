@@ -375,13 +375,13 @@ extension BrokerStorage {
             loadedCount += 1
             loadedBytes += Int(delivery.size)
             return true
-        } _: { delivery, record in
+        } _: { delivery, message in
             guard let loading = loadingSession(of: delivery) else {
                 orphans.insert(delivery.session)
                 return
             }
-            guard let record else { return loading.session.addToTail(delivery) }
-            if loading.session.add(delivery, record: record) { return }
+            guard let message else { return loading.session.addToTail(delivery) }
+            if loading.session.add(message) { return }
             self.submit(.delete(.delivery(session: delivery.session, message: delivery.message)))
         } isInTail: { session in
             sessions[session].map { $0.session.state.queue.tail.count > 0 } ?? true
@@ -399,7 +399,7 @@ extension BrokerStorage {
             let (after, through) = (loading.session.state.queue.tail.after, loading.session.receivedThrough)
             try await self.forEachMessage(of: number, after: after, through: through) { message in
                 loading.session.state.queue.removeFromTail(message.delivery)
-                if !loading.session.add(message.delivery, record: message.record) {
+                if !loading.session.add(message) {
                     self.submit(.delete(.delivery(session: number, message: message.delivery.message)))
                 }
             }

@@ -339,7 +339,7 @@ struct BrokerStorage: Sendable {
     /// - Throws: `BrokerError` if they cannot be read.
     func forEachDelivery(
         wants: (Stored.Delivery) -> Bool,
-        _ body: (Stored.Delivery, _ record: [UInt8]?) -> Void,
+        _ body: (Stored.Delivery, StoredMessage?) -> Void,
         isInTail: (_ session: UInt64) -> Bool,
         onTail: (_ session: UInt64, TailSummary) -> Void
     ) async throws {
@@ -353,9 +353,10 @@ struct BrokerStorage: Sendable {
                     return (delivery, wants(delivery))
                 }
                 var wanted = try await self.storage.messages(
-                    of: deliveries.lazy.filter(\.isWanted).map(\.delivery)
+                    of: deliveries.lazy.filter(\.isWanted).map(\.delivery),
+                    sharing: self.writer.payloads
                 )[...]
-                for (delivery, isWanted) in deliveries { body(delivery, isWanted ? wanted.popFirst()?.record : nil) }
+                for (delivery, isWanted) in deliveries { body(delivery, isWanted ? wanted.popFirst() : nil) }
                 key = page.last?.key
                 limit = Self.lookupCount
                 guard let database = self.storage as? SQLiteStorage, let last = deliveries.last?.delivery,
@@ -393,7 +394,8 @@ struct BrokerStorage: Sendable {
             var after = first
             while after < last {
                 let deliveries = try await self.storage.deliveries(of: session, after: after, limit: Self.pageCount)
-                let page = try await self.storage.messages(of: deliveries.filter { $0.message <= last })
+                let wanted: [Stored.Delivery] = deliveries.filter { $0.message <= last }
+                let page = try await self.storage.messages(of: wanted, sharing: self.writer.payloads)
                 for message in page { body(message) }
                 after = page.last?.delivery.message ?? last
             }

@@ -13,11 +13,26 @@ struct RecentArrivals: Sendable {
         private let first: Int
         private let second: Int
 
+        private init(_ hasher: Hasher) {
+            var extended: Hasher = hasher
+            extended.combine(1 as UInt8)
+            (self.first, self.second) = (hasher.finalize(), extended.finalize())
+        }
+
+        init(_ payload: SharedPayload) {
+            var hasher: Hasher = Hasher()
+            hasher.combine(bytes: payload.bytes)
+            self.init(hasher)
+        }
+
         /// Hashes a record. For a message with an identity, the times are left out because they can differ between
         /// copies. The pointers are used only during the call.
-        init(_ record: UnsafeRawBufferPointer, _ message: MessageView?) {
+        ///
+        /// - Parameter payload: the digest of a payload that `record` and `message` lack.
+        init(_ record: UnsafeRawBufferPointer, _ message: MessageView?, payload: Digest?) {
             var hasher = Hasher()
             hasher.combine(record.count)
+            hasher.combine(payload)
             if let message, message.id.isPresent, message.hasOnlyTime, message.groups.isEmpty {
                 hasher.combine(record[0])
                 hasher.combine(message.id)
@@ -29,9 +44,7 @@ struct RecentArrivals: Sendable {
             } else {
                 hasher.combine(bytes: record)
             }
-            var extended = hasher
-            extended.combine(1 as UInt8)
-            (self.first, self.second) = (hasher.finalize(), extended.finalize())
+            self.init(hasher)
         }
     }
 
@@ -49,6 +62,7 @@ struct RecentArrivals: Sendable {
     /// The latest records, so that the changes of many sessions share their memory until they are written.
     private var records: [UInt64: [UInt8]] = [:]
     private var bytes: Int = 0
+    private var payloadDigests: WeakTable<ObjectIdentifier, SharedPayload, Digest> = WeakTable()
     /// The next free value of the low six bits, keyed by the remaining bits of a number.
     private var nextFree: [UInt64: UInt64] = [:]
     /// The range of the assigned numbers, without their low bits. Free values below it may have been used before.
@@ -63,14 +77,16 @@ struct RecentArrivals: Sendable {
     /// - Parameter last: the number of the preceding message in the queue.
     /// - Parameter next: returns a new number above the given one.
     mutating func number(
-        _ record: UnsafeRawBufferPointer,
+        _ record: RecordView,
         behind last: UInt64,
         shardCount: Int,
         next: (UInt64) -> UInt64
     ) -> UInt64 {
         self.wasUsed = true
-        let message = MessageRecord.read(record)
-        let (digest, expiry) = (Digest(record, message), message?.expiry ?? 0)
+        let whole: MessageView? = MessageRecord.read(record)
+        let message: MessageView? = whole?.split()?.rest ?? whole
+        let payload: Digest? = record.payload.map { self.digest(of: $0) }
+        let (digest, expiry) = (Digest(record.head, message, payload: payload), message?.expiry ?? 0)
         if let known = self.numbers[digest], known.number > last,
             max(known.expiry, expiry) - min(known.expiry, expiry) <= Self.expiryToleranceMilliseconds
         {
@@ -83,9 +99,16 @@ struct RecentArrivals: Sendable {
         if self.records.count >= Self.recordsMax || self.bytes + record.count > Self.bytesMax {
             (self.records, self.bytes) = ([:], 0)
         }
-        self.records[number] = [UInt8](record)
+        self.records[number] = record.bytes
         self.bytes += record.count
         return number
+    }
+
+    private mutating func digest(of payload: SharedPayload) -> Digest {
+        if let known = self.payloadDigests[ObjectIdentifier(payload)] { return known.detail }
+        let digest: Digest = Digest(payload)
+        self.payloadDigests.insert(payload, digest, for: ObjectIdentifier(payload))
+        return digest
     }
 
     /// Returns an unused number that fits between `last` and the later messages that are already numbered. Returns nil
@@ -116,7 +139,7 @@ extension Shard {
     /// Use this method only for a session that got its stored number on arrival. Any other session may still have rows
     /// for messages that were removed from its queue, and the numbers of those rows must stay below those of new
     /// messages.
-    func numberArrival(_ record: UnsafeRawBufferPointer, behind last: UInt64) -> UInt64 {
+    func numberArrival(_ record: RecordView, behind last: UInt64) -> UInt64 {
         let (number, isFirst) = self.shared.recentArrivals.withLock { arrivals in
             let isFirst = arrivals.isEmpty
             let number = arrivals.number(record, behind: last, shardCount: self.shared.shardCount) {
@@ -136,10 +159,5 @@ extension Shard {
             }
             if isEmpty == false { self?.expireArrivals() }
         }
-    }
-
-    func storeArrival(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer, of session: Session) {
-        let bytes = self.shared.recentArrivals.withLock { $0.record(numbered: entry.message) } ?? [UInt8](record)
-        self.store(.enqueue(Stored.Delivery(entry, session), record: bytes))
     }
 }

@@ -12,9 +12,9 @@ extension Shard {
         var queue = session.state.queue
         session.state.queue = SessionQueue()
         queue.numberUnstored {
-            isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
+            isNew ? self.numberArrival($0, behind: $1) : self.number($0, behind: $1)
         } _: { entry, record in
-            self.storeArrival(entry, record: record, of: session)
+            self.store(entry, record: record, of: session)
         }
         session.state.queue = queue
         let last = session.state.queue.lastMessage
@@ -44,9 +44,9 @@ extension Shard {
         var queue = session.state.queue
         session.state.queue = SessionQueue()
         queue.numberMigrated {
-            isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
+            isNew ? self.numberArrival($0, behind: $1) : self.number($0, behind: $1)
         } _: { entry, record in
-            self.storeArrival(entry, record: record, of: session)
+            self.store(entry, record: record, of: session)
         }
         session.state.queue = queue
     }

@@ -92,6 +92,8 @@ struct SpaceEstimate {
 
     private(set) var bytes: Int = 0
     private var lastMessage: UInt64?
+    /// The large messages that have been counted. Their deliveries can alternate with those of others.
+    private var largeMessages: Set<UInt64> = []
 
     /// The disk space for a row of this length. A row can leave as much of a page unused as it occupies.
     static func row(_ length: Int) -> Int { length + min(length, Self.pageBytes) + 16 }
@@ -106,7 +108,11 @@ struct SpaceEstimate {
         switch entry {
         case .enqueue(let delivery, let record):
             self.bytes += Self.deliveryBytes
-            if delivery.message != self.lastMessage { self.bytes += Self.row(record.count) }
+            if delivery.message != self.lastMessage,
+                record.count < SharedPayload.bytesMin || self.largeMessages.insert(delivery.message).inserted
+            {
+                self.bytes += Self.row(record.count)
+            }
             self.lastMessage = delivery.message
         case .put(.retained(let value)) where !value.record.isEmpty:
             self.bytes += Self.row(value.topic.count + value.record.count) + Self.row(value.topic.count)

@@ -78,6 +78,7 @@ final class StorageWriter: Sendable {
     }
 
     private let storage: any Storage
+    let payloads: StoredPayloads = StoredPayloads()
     /// Nil unless the storage is a data directory.
     let space: SpaceGuard?
     private let sync: StorageSync

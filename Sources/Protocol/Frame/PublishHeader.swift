@@ -71,18 +71,22 @@ package struct PublishHeader: Sendable {
     ///   - topic: a valid topic name of at most 65,535 bytes; empty only with a topic alias.
     ///   - properties: the message's forwarded MQTT 5 properties, without length, topic alias, message expiry and
     ///     subscription identifiers. Not written to an MQTT 3 receiver.
+    ///   - omitted: how many further bytes the caller sends itself. Omitted properties require an empty `payload`.
     @discardableResult
     package func encode(
         topic: UnsafeRawBufferPointer,
         properties: UnsafeRawBufferPointer,
         payload: UnsafeRawBufferPointer,
+        followedBy omitted: (properties: Int, payload: Int) = (0, 0),
         into buffer: inout ByteBuffer
     ) -> Int {
         precondition(topic.count <= TopicName.bytesMax)
-        let propertiesLength = self.version == .v5 ? properties.count + self.ownPropertiesLength : 0
-        let remaining = self.remainingLength(topic.count, propertiesLength, payload.count)
+        let propertiesLength =
+            self.version == .v5 ? properties.count + omitted.properties + self.ownPropertiesLength : 0
+        let remaining = self.remainingLength(topic.count, propertiesLength, payload.count + omitted.payload)
         if remaining > VariableByteInteger.max { return 0 }
-        return buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 5 + remaining) { target in
+        let size: Int = 5 + remaining - omitted.properties - omitted.payload
+        return buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { target in
             guard let base = target.baseAddress else { return 0 }
             base.storeBytes(of: self.firstByte, as: UInt8.self)
             var next = base + 1

@@ -12,6 +12,8 @@ package struct TCPStatus {
     package let undeliveredBytes: Int
     /// An estimate of the undelivered bytes that the other host has received behind a lost segment.
     package let outOfOrderBytes: Int
+    /// How many more bytes the congestion window and the other host's window allow to be sent now.
+    package let sendableBytes: Int
     /// The shortest round trip of the last few minutes.
     package let minimumRoundTrip: TimeAmount
 
@@ -37,6 +39,10 @@ package struct TCPStatus {
         let (segmentsInFlight, segmentsOutOfOrder, unsentBytes) = (Int(words[6]), Int(words[7]), Int(words[36]))
         let bytesInFlight = max(0, self.undeliveredBytes - unsentBytes)
         self.outOfOrderBytes = bytesInFlight / max(1, segmentsInFlight) * segmentsOutOfOrder
+        // Linux reports the other host's window from version 5.4 on.
+        let receiveWindow: Int = size >= 58 * 4 ? Int(words[57]) : .max
+        let congestionWindow: Int = Int(words[20]) * Int(words[4])
+        self.sendableBytes = max(0, min(congestionWindow, receiveWindow) - self.undeliveredBytes)
         self.minimumRoundTrip = .microseconds(Int64(words[37]))
         #else
         return nil

@@ -349,7 +349,7 @@ struct BridgeSessionTests {
                 subscriptionIdentifier: 0,
                 message: UInt64(index + 1)
             )
-            [UInt8(2), 0, 1, 116].withUnsafeBytes { log.restore($0, entry) }
+            [UInt8(2), 0, 1, 116].withUnsafeBytes { log.restore(RecordView($0), entry) }
         }
         while log.canSend(window: 10) {
             log.sendNext { _, _ in true }

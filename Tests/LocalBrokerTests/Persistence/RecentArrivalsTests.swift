@@ -32,7 +32,7 @@ struct RecentArrivalsTests {
                 }
                 var counter = self.counters[shard]
                 last = record.withUnsafeReadableBytes { bytes in
-                    self.arrivals.number(bytes, behind: last, shardCount: 2) {
+                    self.arrivals.number(RecordView(bytes), behind: last, shardCount: 2) {
                         counter = max(counter, $0 >> 6) + 1
                         return counter << 6 | UInt64(shard)
                     }

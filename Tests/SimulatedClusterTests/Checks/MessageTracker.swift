@@ -60,7 +60,7 @@ final class MessageTracker {
     private func isIn(_ log: SessionQueue) -> Bool {
         var isFound = false
         for entry in log.entries where entry.length > 0 {
-            log.withBytes(of: entry) {
+            log.withRecord(of: entry) {
                 if let message = MessageRecord.read($0), self.matches(message) { isFound = true }
             }
         }

@@ -65,7 +65,7 @@ extension MigrationShell {
         let isForHost: Bool = PromotedReplica.isHosted(self.hub.configuration.name, by: key.destination)
         let releases: Bool =
             isForHost && self.core.releasesPages(queuedBytes: session.queuedBytes, freeBytes: self.freeDiskBytes())
-        session.head(releases: releases) { [weak self] head in
+        session.head(releases: releases, lends: isForHost) { [weak self] head in
             guard let self else { return }
             self.carryOut(self.core.onHeadRead(key, head))
         }

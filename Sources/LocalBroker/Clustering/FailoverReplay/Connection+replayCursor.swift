@@ -106,6 +106,11 @@ extension Connection {
     }
 
     private func sendReplayed(_ message: MessageView, _ receiver: ReplayReceiver, to session: Session, isPaced: Bool) {
+        var message: MessageView = message
+        let copy: SharedPayload? = message.sharePayload(among: 1)
+        let payload: SharedPayload? = copy.map { .equal(to: $0.bytes) }
+        defer { withExtendedLifetime((copy, payload)) {} }
+        if let payload { message.setPayload(payload, propertiesCount: message.properties.count) }
         receiver.withIdentifiers(message) { message, identifier in
             guard receiver.qos != .atMostOnce || session.state.queue.hasUnsent || !isPaced else {
                 return self.paced { self.send(message, retain: receiver.retain, subscriptionIdentifier: identifier) }

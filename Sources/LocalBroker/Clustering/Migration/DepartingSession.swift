@@ -126,9 +126,17 @@ extension DepartingSession {
 
     /// Starts paging, and encodes a `QueueHead`.
     ///
-    /// - Parameter releases: whether to delete messages as soon as they are durable at the destination.
-    package func head(releases: Bool, _ done: @escaping (ByteBuffer) -> Void) {
-        let pages: PageSource = PageSource(self.session, self.cutover, shard: self.shard, releases: releases)
+    /// - Parameters:
+    ///   - releases: whether to delete messages as soon as they are durable at the destination.
+    ///   - lends: whether the destination is in this process, and so can borrow large payloads.
+    package func head(releases: Bool, lends: Bool = false, _ done: @escaping (ByteBuffer) -> Void) {
+        let pages: PageSource = PageSource(
+            self.session,
+            self.cutover,
+            shard: self.shard,
+            releases: releases,
+            lends: lends
+        )
         self.pages = pages
         pages.later {
             done(
@@ -149,7 +157,7 @@ extension DepartingSession {
     ) {
         guard let pages = self.pages else { return }
         pages.read(bytes: bytes) { messages, isCaughtUp in
-            done(SessionImage.encode(messages: messages), pages.cursor, isCaughtUp)
+            done(pages.encode(messages), pages.cursor, isCaughtUp)
         }
     }
 

@@ -32,8 +32,11 @@ final class PageSource {
     private var requests: CircularBuffer<Request> = CircularBuffer(initialCapacity: 4)
     /// The deliveries at the start of the tail that have been read but not released.
     private var unreleased: CircularBuffer<Stored.Delivery> = CircularBuffer(initialCapacity: 1)
+    /// Nil unless the destination is in this process.
+    private var loans: PayloadLoans?
 
-    init(_ session: Session, _ cutover: MigrationCutover, shard: Shard, releases: Bool) {
+    init(_ session: Session, _ cutover: MigrationCutover, shard: Shard, releases: Bool, lends: Bool) {
+        self.loans = lends ? PayloadLoans() : nil
         self.shard = shard
         self.session = session
         self.cutover = cutover
@@ -60,8 +63,14 @@ final class PageSource {
         if self.requests.count == 1 { self.later { self.serve() } }
     }
 
-    /// Reads all messages that were not sent in a page. The session must have stopped accepting messages.
+    func encode(_ page: SessionQueue) -> ByteBuffer {
+        SessionImage.encode(messages: page) { self.loans?.lend($0) }
+    }
+
+    /// Reads all messages that were not sent in a page. The session must have stopped accepting messages, and the
+    /// destination must have stored all pages.
     func readRemainder(after earlier: SessionQueue = SessionQueue(), _ done: @escaping (SessionQueue) -> Void) {
+        self.loans = nil
         self.end = min(self.end, self.session.state.queue.lastMessage)
         var messages: SessionQueue = earlier
         self.read(bytes: Self.remainderReadBytes) { page, isCaughtUp in
@@ -106,7 +115,8 @@ final class PageSource {
                 after: max(self.cursor, tail.after),
                 countMax: min(expected, tail.count, Self.countMax),
                 bytesMax: bytes,
-                includesPostponed: true
+                includesPostponed: true,
+                payloads: self.shard.shared.storage?.payloads
             ) { messages in
                 mailbox.post(.command { _ in source.value.onRead(messages, bytes: bytes, last: last) })
             }
@@ -129,7 +139,7 @@ final class PageSource {
                 self.cursor = entry.message
             }
             guard entry.state != .done, entry.qos != .atMostOnce else { continue }
-            queue.withBytes(of: entry) { _ = page.add(migrated: $0, entry) }
+            queue.withRecord(of: entry) { _ = page.add(migrated: $0, entry) }
         }
         return (page, false)
     }
@@ -148,9 +158,9 @@ final class PageSource {
             if self.releases { self.unreleased.append(message.delivery) }
             guard var entry = SessionQueue.Entry(message.delivery), entry.qos != .atMostOnce else { continue }
             entry.state = .waiting
-            entry.length = UInt32(message.record.count)
+            entry.length = UInt32(message.withRecord(\.count))
             // The record is copied during the call. A corrupt one is skipped, as it would be before delivery.
-            message.record.withUnsafeBytes { _ = page.add(migrated: $0, entry) }
+            message.withRecord { _ = page.add(migrated: $0, entry) }
         }
         if self.unreleased.count > Self.unreleasedMax {
             self.releases = false

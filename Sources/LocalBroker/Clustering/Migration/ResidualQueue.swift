@@ -107,7 +107,7 @@ package final class ResidualQueue {
         // This also restarts the expiry interval, which a long partition may have used up.
         if self.residualNumbers.isEmpty { self.storeSession(copy) }
         var entry: SessionQueue.Entry = entry
-        let number: UInt64 = self.shard.delivery.storedNumber(for: copy)
+        let number: UInt64 = self.shard.delivery.storedNumber(of: message, for: copy)
         copy.state.queue.setNumber(number, of: &entry)
         self.residualNumbers.append(number)
         self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: self.shard.delivery.storedRecord(of: message)))
@@ -196,10 +196,10 @@ package final class ResidualQueue {
         var numbers: [UInt64] = []
         messages.forEachUnfinished { entry, record in
             var entry: SessionQueue.Entry = entry
-            let number: UInt64 = self.shard.nextMessage(behind: copy.state.queue.lastMessage)
+            let number: UInt64 = self.shard.number(record, behind: copy.state.queue.lastMessage)
             copy.state.queue.setNumber(number, of: &entry)
             numbers.append(number)
-            self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: [UInt8](record)))
+            self.shard.store(entry, record: record, of: copy)
         }
         return numbers
     }

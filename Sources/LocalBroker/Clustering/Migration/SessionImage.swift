@@ -24,10 +24,13 @@ import Protocol
 /// filter, key     length u16, bytes
 /// ```
 ///
-/// A state whose earlier messages were sent in pages is preceded by `afterPages`.
+/// A state whose earlier messages were sent in pages is preceded by `afterPages`. Within one process, a message of a page
+/// can have `lentFlag` beside its QoS. Its record then lacks the payload, and is followed by a token u64 (`PayloadLoans`).
 enum SessionImage {
     private static let version: UInt8 = 3
     static let afterPages: UInt8 = 0
+    private static let retainFlag: UInt8 = 0x80
+    private static let lentFlag: UInt8 = 0x40
 
     /// An upper bound on the size of an encoded session. It is generous, because the other node's limits may be higher.
     static func bytesMax(_ configuration: BrokerConfiguration) -> Int {
@@ -117,25 +120,35 @@ enum SessionImage {
     }
 
     /// Encodes messages without their session, for a page or a residual queue.
-    static func encode(messages queue: SessionQueue) -> ByteBuffer {
-        var buffer = ByteBufferAllocator().buffer(capacity: 64 + queue.byteCount)
-        self.encode(queue, into: &buffer)
+    ///
+    /// - Parameter lend: returns a token that replaces a payload, or nil to have the payload copied.
+    static func encode(messages queue: SessionQueue, lend: (SharedPayload) -> UInt64? = { _ in nil }) -> ByteBuffer {
+        var buffer = ByteBufferAllocator().buffer(capacity: 64 + min(queue.byteCount, PayloadLoans.bytesMin))
+        self.encode(queue, into: &buffer, lend: lend)
         return buffer
     }
 
-    private static func encode(_ queue: SessionQueue, into buffer: inout ByteBuffer) {
+    private static func encode(
+        _ queue: SessionQueue,
+        into buffer: inout ByteBuffer,
+        lend: (SharedPayload) -> UInt64? = { _ in nil }
+    ) {
         let place = buffer.writerIndex
         var count: UInt32 = 0
         buffer.writeInteger(count)
         queue.forEachUnfinished { entry, record in
             count += 1
             buffer.writeInteger(entry.state.rawValue)
-            buffer.writeInteger(entry.qos.rawValue | (entry.retain ? 0x80 : 0))
+            let token: UInt64? = record.payload.flatMap(lend)
+            let flags: UInt8 = (entry.retain ? self.retainFlag : 0) | (token == nil ? 0 : self.lentFlag)
+            buffer.writeInteger(entry.qos.rawValue | flags)
             buffer.writeInteger(entry.packetID)
             buffer.writeInteger(entry.share)
             buffer.writeInteger(entry.subscriptionIdentifier)
-            buffer.writeInteger(UInt32(record.count))
-            buffer.writeBytes(record)
+            let copied: RecordView = token == nil ? record : RecordView(record.head)
+            buffer.writeInteger(UInt32(copied.count))
+            copied.append(to: &buffer)
+            if let token { buffer.writeInteger(token) }
         }
         buffer.setInteger(count, at: place)
     }
@@ -318,24 +331,32 @@ enum SessionImage {
         }
         for _ in 0..<count {
             guard let stage = bytes.readInteger(as: UInt8.self).flatMap(SessionQueue.State.init(rawValue:)),
-                let flags = bytes.readInteger(as: UInt8.self), let qos = QoS(rawValue: flags & 0x7F),
+                let flags = bytes.readInteger(as: UInt8.self), let qos = QoS(rawValue: flags & 0x3F),
                 qos != .atMostOnce, let packetID = bytes.readInteger(as: UInt16.self),
                 let share = bytes.readInteger(as: UInt16.self), let identifier = bytes.readInteger(as: UInt32.self),
                 let length = bytes.readInteger(as: UInt32.self), var record = bytes.readSlice(length: Int(length)),
                 let own = share == 0 ? 0 : shares[share], Int(identifier) <= VariableByteInteger.max
             else { return false }
             if shift != 0 { record.shiftExpiry(ofRecordAt: record.readerIndex, by: shift) }
+            let isLent: Bool = flags & self.lentFlag != 0
+            let lent: SharedPayload? = isLent ? bytes.readInteger(as: UInt64.self).flatMap(PayloadLoans.take) : nil
+            guard isLent == (lent != nil) else { return false }
             let entry = SessionQueue.Entry(
                 offset: 0,
-                length: length,
+                length: length + UInt32(lent?.count ?? 0),
                 packetID: packetID,
                 qos: qos,
                 state: stage,
-                retain: flags & 0x80 != 0,
+                retain: flags & self.retainFlag != 0,
                 share: own,
                 subscriptionIdentifier: identifier
             )
-            guard record.withUnsafeReadableBytes({ state.queue.add(migrated: $0, entry) }) else { return false }
+            let isAdded: Bool = record.withUnsafeReadableBytes { bytes in
+                guard let lent else { return RecordView.sharing(bytes) { state.queue.add(migrated: $0, entry) } }
+                defer { withExtendedLifetime(lent) {} }
+                return state.queue.add(migrated: RecordView(bytes, payload: lent), entry)
+            }
+            guard isAdded else { return false }
         }
         return true
     }

@@ -205,7 +205,7 @@ extension SessionMigration {
         if cutover.hasLeft, let residualQueue = cutover.residualQueue { return residualQueue.store(message, entry) }
         guard session.state.storedNumber != 0 else { return }
         var entry: SessionQueue.Entry = entry
-        session.state.queue.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
+        session.state.queue.setNumber(self.shard.delivery.storedNumber(of: message, for: session), of: &entry)
         cutover.storedOutsideQueue.insert(entry.message)
         self.shard.store(
             .enqueue(Stored.Delivery(entry, session), record: self.shard.delivery.storedRecord(of: message))

@@ -40,7 +40,7 @@ final class StagedQueue {
     /// Appends messages with their packet identifiers and states.
     func append(_ messages: SessionQueue) {
         for entry in messages.entries where entry.state != .done {
-            messages.withBytes(of: entry) { self.append(entry, record: $0) }
+            messages.withRecord(of: entry) { self.append(entry, record: $0) }
         }
     }
 
@@ -90,7 +90,7 @@ final class StagedQueue {
     }
 
     /// Appends one message. `record` points into a page, and is valid only during the call.
-    private func append(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer) {
+    private func append(_ entry: SessionQueue.Entry, record: RecordView) {
         let holder: Session = self.holder
         var entry: SessionQueue.Entry = entry
         // Only a faulty peer sends a message in flight after a waiting one.
@@ -106,7 +106,7 @@ final class StagedQueue {
             } else {
                 holder.state.queue.setNumber(number, of: &entry)
             }
-            self.shard.storeArrival(entry, record: record, of: holder)
+            self.shard.store(entry, record: record, of: holder)
             self.lastStoredPacketID = entry.packetID
             if joinsTail { return }
         }

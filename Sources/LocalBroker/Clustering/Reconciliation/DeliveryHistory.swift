@@ -134,7 +134,7 @@ extension SessionState {
         var result: (id: MessageID, hasIdentity: Bool, successor: MessageID?)?
         // A closure that captured `self` would copy the whole state.
         let shares: ShareNumbers = self.shares
-        self.queue.withBytes(of: entry) { record in
+        self.queue.withRecord(of: entry) { record in
             guard var message: MessageView = MessageRecord.read(record) else { return }
             result = (MessageID(of: message, entry, shares: shares), message.id.isPresent, nil)
             guard message.id.isPresumed, message.stamp == 0 else { return }

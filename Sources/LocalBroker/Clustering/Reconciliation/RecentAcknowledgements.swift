@@ -113,11 +113,6 @@ extension SessionQueue {
     @inline(__always)
     fileprivate mutating func identity(of entry: Entry) -> MessageID {
         guard entry.hasRecord else { return .absent }
-        let start: Int = Int(entry.offset - self.base)
-        let end: Int = start + Int(entry.length)
-        // The entry is in this log, so its record lies within the buffer.
-        return self.bytes.withUnsafeReadableBytes { (all: UnsafeRawBufferPointer) -> MessageID in
-            MessageRecord.identity(of: UnsafeRawBufferPointer(rebasing: all[start..<end]))
-        }
+        return self.records.withRecord(at: entry.offset, length: Int(entry.length)) { MessageRecord.identity(of: $0) }
     }
 }

@@ -39,13 +39,23 @@ final class FeedOutlet {
             let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
             self.eventLoop.execute { bound.value.submitBatch() }
         }
-        var message = message
+        self.count += 1
+        Self.encode(message, into: &self.records)
+        if self.records.readableBytes >= Self.batchBytes { self.submitBatch() }
+    }
+
+    /// Adds a batch with a single message, without copying it.
+    func append(batch: ByteBuffer) {
+        self.submitBatch()
+        self.feed.append(batch, count: 1)
+    }
+
+    static func encode(_ message: MessageView, into batch: inout ByteBuffer) {
+        var message: MessageView = message
         message.retain = false
         message.stamp = 0
-        self.count += 1
-        self.records.writeInteger(UInt32(MessageRecord.size(of: message)))
-        MessageRecord.append(message, qos: .atMostOnce, to: &self.records)
-        if self.records.readableBytes >= Self.batchBytes { self.submitBatch() }
+        batch.writeInteger(UInt32(MessageRecord.size(of: message)))
+        MessageRecord.append(message, qos: .atMostOnce, to: &batch)
     }
 
     private func submitBatch() {
@@ -67,7 +77,11 @@ extension FeedOutlet: Sendable {}
 extension Delivery {
     /// Delivers a message to an in-process subscriber.
     func feed(_ message: MessageView, to outlet: FeedOutlet, _ context: inout PublishContext) {
-        outlet.append(message)
+        if message.bodyCount >= SharedPayload.bytesMin, let payload: SharedPayload = message.sharedPayload {
+            outlet.append(batch: self.sharedBatch.batch(of: message, with: payload, on: self.shard.eventLoop))
+        } else {
+            outlet.append(message)
+        }
         let limits = outlet.feed.buffer
         guard limits.whenFull == .slowPublishers else { return }
         let load = outlet.load

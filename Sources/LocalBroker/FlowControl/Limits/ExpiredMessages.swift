@@ -46,7 +46,7 @@ struct ExpiredMessages {
     func discardOldest() {
         while let entry = self.session.state.queue.nextWaiting() {
             var expiry: UInt64 = 0
-            self.session.state.queue.withBytes(of: entry) { expiry = MessageRecord.expiry(of: $0) }
+            self.session.state.queue.withRecord(of: entry) { expiry = MessageRecord.expiry(of: $0) }
             guard expiry != 0, expiry <= self.shard.expiryTime(ofMessage: entry.message) else { return }
             if let queue = BridgeQueue(self.session, shard: self.shard) {
                 queue.drop(entry)

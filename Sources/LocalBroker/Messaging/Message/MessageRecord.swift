@@ -63,6 +63,26 @@ package enum MessageRecord {
         }
     }
 
+    /// Appends the head of a message's record: all but its shared bytes, which are returned. Does nothing for a message
+    /// without a `SharedPayload`.
+    static func appendHead(
+        of message: MessageView,
+        qos: QoS,
+        to buffer: inout ByteBuffer,
+        keepsOrigin: Bool = false
+    ) -> SharedPayload? {
+        guard let (rest, shared) = message.split() else { return nil }
+        let start: Int = buffer.writerIndex
+        Self.append(rest, qos: qos, to: &buffer, keepsOrigin: keepsOrigin)
+        if rest.properties.count < message.properties.count, let flags: UInt8 = buffer.getInteger(at: start) {
+            buffer.setInteger(flags | Self.propertiesFlag, at: start)
+            buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 4) {
+                Self.writeInteger(message.properties.count, to: $0)
+            }
+        }
+        return shared
+    }
+
     /// Appends the record preceded by its length as a variable byte integer, as links carry it.
     package static func appendWithLength(
         _ message: MessageView,
@@ -146,7 +166,11 @@ package enum MessageRecord {
     }
 
     /// Reads a record that fills `bytes`; nil if it is malformed, which can happen only if it came from a peer.
-    package static func read(_ bytes: UnsafeRawBufferPointer) -> MessageView? {
+    package static func read(_ bytes: UnsafeRawBufferPointer) -> MessageView? { Self.read(head: bytes, shared: nil) }
+
+    /// Reads a record that consists of `bytes` and, if there are any, the shared bytes.
+    @inline(__always)
+    static func read(head bytes: UnsafeRawBufferPointer, shared: SharedPayload?) -> MessageView? {
         guard bytes.count >= 3 else { return nil }
         let flags = bytes[0]
         guard let qos = QoS(rawValue: flags & 0x03) else { return nil }
@@ -180,9 +204,15 @@ package enum MessageRecord {
         let topic = UnsafeRawBufferPointer(rebasing: bytes[at..<(at + topicCount)])
         at += topicCount
         var properties = UnsafeRawBufferPointer(start: nil, count: 0)
+        var sharedPropertiesCount: Int = 0
         if flags & Self.propertiesFlag != 0 {
-            guard let part = Self.readWithLength(bytes, at: &at) else { return nil }
-            properties = part
+            if let shared, let (count, size) = Self.readInteger(bytes, at: at), at + size == bytes.count {
+                guard count <= shared.count else { return nil }
+                (sharedPropertiesCount, at) = (count, bytes.count)
+            } else {
+                guard let part = Self.readWithLength(bytes, at: &at) else { return nil }
+                properties = part
+            }
         }
         var message = MessageView(
             topic: topic,
@@ -196,6 +226,10 @@ package enum MessageRecord {
         message.groups = groups
         if origin.count >= MessageID.size { message.id = MessageID.take(from: &origin) }
         message.origin = origin
+        if let shared {
+            guard at == bytes.count else { return nil }
+            message.setPayload(shared, propertiesCount: sharedPropertiesCount)
+        }
         return message
     }
 

@@ -10,7 +10,7 @@ package struct MessageView {
     /// MQTT 5 property bytes without topic alias and message expiry; may be empty. Subscription identifiers are among
     /// them only in a copy for one receiver.
     package var properties: UnsafeRawBufferPointer
-    package var payload: UnsafeRawBufferPointer
+    package private(set) var payload: UnsafeRawBufferPointer
     package var qos: QoS
     package var retain: Bool
     /// When the message expires, by the broker's clock; 0 for never.
@@ -23,6 +23,9 @@ package struct MessageView {
     package var origin = UnsafeRawBufferPointer(start: nil, count: 0)
     /// Set for QoS 1 and 2 messages in a cluster with replication, and for the wills of any cluster node.
     var id: MessageID = .absent
+    /// The owner of `payload`, if that is shared. It is unmanaged, so that small messages pay for no reference counting.
+    /// The provider of the view keeps it alive, as it does the other parts.
+    private var owner: Unmanaged<SharedPayload>?
 
     package init(
         topic: UnsafeRawBufferPointer,
@@ -40,6 +43,52 @@ package struct MessageView {
         self.retain = retain
         self.expiry = expiry
         self.stamp = stamp
+    }
+
+    @inline(__always)
+    var sharedPayload: SharedPayload? { self.owner?.takeUnretainedValue() }
+
+    /// The size of the properties and the payload, which together can become a `SharedPayload`.
+    @inline(__always)
+    var bodyCount: Int { self.properties.count &+ self.payload.count }
+
+    /// Divides the message into a view without the shared bytes, and those bytes. Properties that were changed for a
+    /// receiver stay in the view.
+    ///
+    /// - Parameter hasProperties: false to keep the properties out of the shared bytes in any case.
+    func split(hasProperties: Bool = true) -> (rest: MessageView, shared: SharedPayload)? {
+        guard let owner: SharedPayload = self.sharedPayload else { return nil }
+        let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+        var rest: MessageView = self
+        (rest.payload, rest.owner) = (empty, nil)
+        guard hasProperties, self.properties.baseAddress == owner.bytes.baseAddress, self.bodyCount == owner.count
+        else {
+            return (rest, owner.suffix(self.payload.count))
+        }
+        rest.properties = empty
+        return (rest, owner)
+    }
+
+    /// Points the view at shared bytes, which the caller must keep alive for as long as the view is used.
+    ///
+    /// - Parameter propertiesCount: how many of the bytes are properties. If none are, the view keeps its own.
+    mutating func setPayload(_ shared: SharedPayload, propertiesCount: Int = 0) {
+        if propertiesCount > 0 { self.properties = UnsafeRawBufferPointer(rebasing: shared.bytes[..<propertiesCount]) }
+        self.payload = UnsafeRawBufferPointer(rebasing: shared.bytes[propertiesCount...])
+        self.owner = Unmanaged.passUnretained(shared)
+    }
+
+    /// Copies the payload into a `SharedPayload` if that saves memory, and the payload is not shared yet.
+    ///
+    /// - Returns: the new payload, which the caller must keep alive for as long as the view is used.
+    @inline(__always)
+    mutating func sharePayload(among receivers: @autoclosure () -> Int) -> SharedPayload? {
+        guard SharedPayload.isWorthSharing(bytes: self.bodyCount, receivers: receivers()), self.owner == nil else {
+            return nil
+        }
+        let payload: SharedPayload = SharedPayload(copying: self)
+        self.setPayload(payload, propertiesCount: self.properties.count)
+        return payload
     }
 
     /// The message is a retransmission of one that was sent to a failed node, or has been redirected.

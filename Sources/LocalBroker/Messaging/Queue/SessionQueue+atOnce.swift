@@ -21,7 +21,7 @@ extension SessionQueue {
         storedAs number: UInt64,
         keepsRecord: Bool
     ) -> UInt16 {
-        let offset = self.base + UInt64(self.bytes.readableBytes)
+        let offset = self.records.end
         let length = keepsRecord ? self.appendRecord(of: message, qos: header.qos) : MessageRecord.size(of: message)
         var entry = Entry(
             offset: offset,

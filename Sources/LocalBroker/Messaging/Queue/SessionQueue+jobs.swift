@@ -14,9 +14,9 @@ extension SessionQueue.Entry {
 
 extension SessionQueue {
     /// Calls `body` for each job in memory that another member may get.
-    func forEachUndelivered(_ body: (_ share: UInt16, _ record: UnsafeRawBufferPointer) -> Void) {
+    func forEachUndelivered(_ body: (_ share: UInt16, _ record: RecordView) -> Void) {
         for entry in self.entries where entry.isMovableJob {
-            self.withBytes(of: entry) { body(entry.share, $0) }
+            self.withRecord(of: entry) { body(entry.share, $0) }
         }
     }
 
@@ -43,7 +43,7 @@ extension SessionQueue {
         }
         for _ in removed { self.markOldestDropped() }
         self.releaseDropped()
-        if self.bytes.readableBytes > 2 * self.heldBytes + 4096 { self.compact() }
+        if self.records.count > 2 * self.heldBytes + 4096 { self.compact() }
     }
 
     /// Takes a message out of the tail, wherever it is.

@@ -5,19 +5,19 @@ import Protocol
 extension SessionQueue {
     /// Calls `body` for each message in memory that the client has not completed, in order. QoS 0 messages are skipped,
     /// because they do not migrate.
-    func forEachUnfinished(_ body: (Entry, UnsafeRawBufferPointer) -> Void) {
+    func forEachUnfinished(_ body: (Entry, RecordView) -> Void) {
         for entry in self.entries where entry.state != .done && entry.qos != .atMostOnce {
-            self.withBytes(of: entry) { body(entry, $0) }
+            self.withRecord(of: entry) { body(entry, $0) }
         }
     }
 
     /// Appends a message in the state that it had on the other node: in flight or waiting.
     ///
     /// - Returns: false if that state is impossible here.
-    mutating func add(migrated record: UnsafeRawBufferPointer, _ entry: Entry) -> Bool {
+    mutating func add(migrated record: RecordView, _ entry: Entry) -> Bool {
         guard MessageRecord.read(record) != nil else { return false }
         var entry = entry
-        entry.offset = self.base + UInt64(self.bytes.readableBytes)
+        entry.offset = self.records.end
         switch (entry.state, entry.qos) {
         case (.waiting, _):
             break
@@ -29,7 +29,7 @@ extension SessionQueue {
         default:
             return false
         }
-        self.bytes.writeBytes(record)
+        self.records.append(record)
         self.heldBytes += record.count
         self.noteExpiry(MessageRecord.expiry(of: record))
         self.entries.append(entry)
@@ -41,7 +41,7 @@ extension SessionQueue {
         self.entries.firstIndex { (entry: Entry) -> Bool in
             guard entry.packetID == packetID, entry.state == .waiting, entry.qos == .exactlyOnce else { return false }
             var found: MessageID?
-            self.withBytes(of: entry) { record in
+            self.withRecord(of: entry) { record in
                 found = MessageRecord.read(record).map { MessageID(of: $0, entry, shares: shares) }
             }
             return found == id
@@ -57,10 +57,10 @@ extension SessionQueue {
         guard index < self.entries.count else { return self.appendWaiting(of: other) }
         var later = SessionQueue()
         for entry in self.entries.dropFirst(index) {
-            self.withBytes(of: entry) { _ = later.add(migrated: $0, entry) }
+            self.withRecord(of: entry) { _ = later.add(migrated: $0, entry) }
             if entry.qos == .atMostOnce { self.atMostOnce -= 1 }
         }
-        self.bytes.moveWriterIndex(to: self.bytes.readerIndex + Int(self.entry(index).offset - self.base))
+        self.records.remove(from: self.entry(index).offset)
         self.heldBytes -= later.heldBytes
         self.entries.removeLast(self.entries.count - index)
         self.appendWaiting(of: other)
@@ -79,16 +79,16 @@ extension SessionQueue {
     /// Assigns storage numbers to the messages in flight that came from another node. They keep their packet
     /// identifiers. Later messages must not have numbers yet.
     mutating func numberMigrated(
-        _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
-        _ body: (Entry, UnsafeRawBufferPointer) -> Void
+        _ next: (_ record: RecordView, _ last: UInt64) -> UInt64,
+        _ body: (Entry, RecordView) -> Void
     ) {
         for offset in 0..<self.inFlight where self.entry(offset).state != .done && self.entry(offset).message == 0 {
             var entry = self.entry(offset)
             var number: UInt64 = 0
-            self.withBytes(of: entry) { number = next($0, self.lastMessage) }
+            self.withRecord(of: entry) { number = next($0, self.lastMessage) }
             self.setNumber(number, of: &entry)
             self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)] = entry
-            self.withBytes(of: entry) { body(entry, $0) }
+            self.withRecord(of: entry) { body(entry, $0) }
         }
     }
 }

@@ -7,12 +7,12 @@ extension SessionQueue {
     mutating func withMessage(
         receivedBy kind: AckKind,
         _ packetID: UInt16,
-        _ body: (_ record: UnsafeRawBufferPointer) -> Void
+        _ body: (_ record: RecordView) -> Void
     ) {
         guard let index = self.find(packetID) else { return }
         let entry = self.entries[index]
         switch (kind, entry.state) {
-        case (.pubAck, .awaitingAck), (.pubRec, .awaitingReceived): self.withBytes(of: entry, body)
+        case (.pubAck, .awaitingAck), (.pubRec, .awaitingReceived): self.withRecord(of: entry, body)
         default: return
         }
     }

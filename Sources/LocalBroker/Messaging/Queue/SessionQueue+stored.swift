@@ -43,27 +43,27 @@ extension SessionQueue {
     /// Assigns numbers to the waiting messages that arrived before the session was stored. They must come after all
     /// messages that already have numbers.
     mutating func numberUnstored(
-        _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
-        _ body: (Entry, UnsafeRawBufferPointer) -> Void
+        _ next: (_ record: RecordView, _ last: UInt64) -> UInt64,
+        _ body: (Entry, RecordView) -> Void
     ) {
         for offset in (self.inFlight + self.dropped)..<self.entries.count where self.entry(offset).message == 0 {
             var entry = self.entry(offset)
             var number: UInt64 = 0
-            self.withBytes(of: entry) { number = next($0, self.lastMessage) }
+            self.withRecord(of: entry) { number = next($0, self.lastMessage) }
             self.setNumber(number, of: &entry)
             self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)] = entry
-            self.withBytes(of: entry) { body(entry, $0) }
+            self.withRecord(of: entry) { body(entry, $0) }
         }
     }
 
     /// Appends a message from storage, at startup or from the tail.
     ///
     /// If the client has sent PUBREC for the message, all earlier messages were sent too, and are treated as in flight.
-    mutating func restore(_ record: UnsafeRawBufferPointer, _ entry: Entry) {
+    mutating func restore(_ record: RecordView, _ entry: Entry) {
         var entry = entry
-        entry.offset = self.base + UInt64(self.bytes.readableBytes)
+        entry.offset = self.records.end
         entry.length = UInt32(record.count)
-        self.bytes.writeBytes(record)
+        self.records.append(record)
         self.heldBytes += record.count
         if entry.qos == .atMostOnce { self.atMostOnce += 1 }
         self.noteExpiry(MessageRecord.expiry(of: record))

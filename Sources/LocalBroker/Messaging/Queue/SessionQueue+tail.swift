@@ -35,8 +35,7 @@ extension SessionQueue {
     var waitingMemory: Int {
         let count = self.heldWaitingCount
         guard count > 0 else { return 0 }
-        let end = self.base + UInt64(self.bytes.readableBytes)
-        return Int(end - self.entry(self.inFlight + self.dropped).offset) + count * Self.entryBytes
+        return self.records.count(from: self.entry(self.inFlight + self.dropped).offset) + count * Self.entryBytes
     }
 
     /// Adds a message to the tail. The caller must store it.
@@ -54,7 +53,7 @@ extension SessionQueue {
         let before = self.tail.count
         while self.waitingMemory > memory, let last = self.entries.last, last.message != 0 {
             self.entries.removeLast()
-            self.bytes.moveWriterIndex(to: self.bytes.writerIndex - Int(last.length))
+            self.records.remove(from: last.offset)
             self.heldBytes -= Int(last.length)
             if last.qos == .atMostOnce { self.atMostOnce -= 1 }
             self.tail.count += 1

@@ -19,8 +19,9 @@ import Protocol
 /// - A *waiting* message has not been sent.
 /// - The *tail* consists of the newest waiting messages of a stored session. Only its count and size are in memory.
 ///
-/// All records are in one byte buffer, to which the entries refer. Sending a message moves a boundary instead of bytes.
-/// Acknowledgements nearly always arrive in order, so the buffer is released from its head.
+/// All records are in one `RecordBuffer`, to which the entries refer. Sending a message moves a boundary instead of
+/// bytes. Acknowledgements nearly always arrive in order, so the buffer is released from its head. A shared payload
+/// counts in full towards the sizes of each queue that refers to it, because the queue may be its only holder.
 ///
 /// A stored message has a *number*, which is its key in storage. Numbers increase along the queue, so storage returns
 /// the messages in order. Once there is a tail, all new messages join it, so none can overtake it.
@@ -51,7 +52,7 @@ struct SessionQueue: Sendable {
         var qos: QoS
         var state: State = .waiting
         var retain: Bool
-        /// False if the message was sent at once and can never be needed again. It then takes no space in `bytes`.
+        /// False if the message was sent at once and can never be needed again. It then takes no space in `records`.
         var hasRecord = true
         /// The number of the shared subscription that the message was queued for; 0 for an ordinary subscription.
         var share: UInt16
@@ -103,11 +104,9 @@ struct SessionQueue: Sendable {
     var lastPacketID: UInt16 = 0
     /// Changes still to be stored. Messages that are not stored have none.
     private(set) var changes: [Change] = []
-    var bytes = ByteBuffer()
+    var records: RecordBuffer = RecordBuffer()
     /// Bytes of all entries but the dropped ones.
     var heldBytes = 0
-    /// The offset of the first readable byte of `bytes`, on the same scale as `Entry.offset`.
-    var base: UInt64 = 0
     /// The highest number of a stored message. Numbers increase along the queue.
     var lastMessage: UInt64 = 0
     /// QoS 2 messages up to this number are stored, and so may be sent. If the broker sent one and forgot it in a
@@ -132,8 +131,8 @@ struct SessionQueue: Sendable {
     var unfinishedCount: Int { self.unfinishedInFlight }
     /// Bytes of all messages, in flight or waiting.
     var byteCount: Int { self.heldBytes + self.tail.bytes }
-    /// Memory that the records take.
-    var reservedBytes: Int { self.bytes.storageCapacity }
+    /// Memory that the records take, without their shared payloads.
+    var reservedBytes: Int { self.records.capacity }
 
     /// Appends a message.
     mutating func append(
@@ -145,11 +144,11 @@ struct SessionQueue: Sendable {
         storedAs number: UInt64 = 0,
         keepsOrigin: Bool = false
     ) {
-        let start = self.bytes.readableBytes
+        let offset: UInt64 = self.records.end
         let length = self.appendRecord(of: message, qos: qos, keepsOrigin: keepsOrigin)
         self.heldBytes += length
         var entry = Entry(
-            offset: self.base + UInt64(start),
+            offset: offset,
             length: UInt32(length),
             qos: qos,
             retain: retain,
@@ -168,17 +167,16 @@ struct SessionQueue: Sendable {
         if expiry != 0 { self.earliestExpiry = min(self.earliestExpiry, expiry) }
     }
 
-    /// Appends the message's record to `bytes`, and returns the record's length.
+    /// Appends the message's record to `records`, and returns the record's length.
     @inline(__always)
     mutating func appendRecord(of message: MessageView, qos: QoS, keepsOrigin: Bool = false) -> Int {
-        let start = self.bytes.readableBytes
-        if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes,
+        let start: Int = self.records.inlineCount
+        if start > Self.largeBytes, self.records.capacity < ProcessMemory.largeBlockBytes,
             start > Self.largeInFlightBytes || self.waitingMemory > Self.largeBytes
         {
-            self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
+            self.records.reserveCapacity(ProcessMemory.largeBlockBytes)
         }
-        MessageRecord.append(message, qos: qos, to: &self.bytes, keepsOrigin: keepsOrigin)
-        return self.bytes.readableBytes - start
+        return self.records.append(message, qos: qos, keepsOrigin: keepsOrigin)
     }
 
     /// Sets an entry's storage number. The entry also gets its packet identifier now, so that sending it needs no write
@@ -235,7 +233,7 @@ struct SessionQueue: Sendable {
     /// Sends the next waiting message: gives it a packet identifier and hands it to `body`.
     ///
     /// `canSend` must be true. If `body` returns false the message has expired, and is finished without being sent.
-    mutating func sendNext(_ body: (Entry, UnsafeRawBufferPointer) -> Bool) {
+    mutating func sendNext(_ body: (Entry, RecordView) -> Bool) {
         assert(self.heldWaitingCount > 0, "only a waiting message in memory can be sent")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight)
         if self.dropped > 0 {
@@ -251,7 +249,7 @@ struct SessionQueue: Sendable {
         self.entries[index].state = self.entries[index].qos == .atLeastOnce ? .awaitingAck : .awaitingReceived
         let entry = self.entries[index]
         var isSent = true
-        self.withBytes(of: entry) { isSent = body(entry, $0) }
+        self.withRecord(of: entry) { isSent = body(entry, $0) }
         if !isSent || entry.qos == .atMostOnce { self.finish(index) }
     }
 
@@ -334,14 +332,14 @@ struct SessionQueue: Sendable {
     /// Sends the next entry in flight again, in the original order. [MQTT-4.6.0-5]
     ///
     /// `canResend` must be true. If `body` returns false the message can never be sent, and is finished.
-    mutating func resendNext(_ body: (Entry, UnsafeRawBufferPointer) -> Bool) {
+    mutating func resendNext(_ body: (Entry, RecordView) -> Bool) {
         assert(self.resendIndex < self.inFlight, "only a message in flight is retransmitted")
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.resendIndex)
         self.resendIndex += 1
         self.unsentRetransmissions -= 1
         let entry = self.entries[index]
         var isSent = true
-        self.withBytes(of: entry) { isSent = body(entry, $0) }
+        self.withRecord(of: entry) { isSent = body(entry, $0) }
         if !isSent { self.finish(index) }
     }
 
@@ -377,8 +375,8 @@ struct SessionQueue: Sendable {
     mutating func appendWaiting(of other: SessionQueue) {
         other.forEachWaiting { entry, record in
             var copy = entry
-            copy.offset = self.base + UInt64(self.bytes.readableBytes)
-            self.bytes.writeBytes(record)
+            copy.offset = self.records.end
+            self.records.append(record)
             self.heldBytes += record.count
             if copy.qos == .atMostOnce { self.atMostOnce += 1 }
             self.noteExpiry(MessageRecord.expiry(of: record))
@@ -386,9 +384,9 @@ struct SessionQueue: Sendable {
         }
     }
 
-    func forEachWaiting(_ body: (Entry, UnsafeRawBufferPointer) -> Void) {
+    func forEachWaiting(_ body: (Entry, RecordView) -> Void) {
         for entry in self.entries.dropFirst(self.inFlight + self.dropped) {
-            self.withBytes(of: entry) { body(entry, $0) }
+            self.withRecord(of: entry) { body(entry, $0) }
         }
     }
 
@@ -415,7 +413,7 @@ struct SessionQueue: Sendable {
     }
 
     mutating func releaseDropped() {
-        let waste = self.bytes.readableBytes - self.heldBytes
+        let waste = self.records.count - self.heldBytes
         if self.inFlight == 0 {
             self.releaseHead()
         } else if waste > self.heldBytes + 4096 || self.dropped > self.entries.count / 2 + 64 {
@@ -427,16 +425,16 @@ struct SessionQueue: Sendable {
     mutating func compact() {
         guard !self.entries.isEmpty else { return self.releaseEmptyBuffers() }
         var kept = CircularBuffer<Entry>(initialCapacity: self.entries.count - self.dropped + 1)
-        var bytes = ByteBufferAllocator().buffer(capacity: self.heldBytes)
+        var records: RecordBuffer = RecordBuffer(replacing: self.records, recordBytes: self.heldBytes)
         for (place, entry) in self.entries.enumerated() where !(self.inFlight..<self.inFlight + self.dropped ~= place) {
             var entry = entry
-            let offset = self.base + UInt64(bytes.readableBytes)
-            self.withBytes(of: entry) { _ = bytes.writeBytes($0) }
+            let offset = records.end
+            self.withRecord(of: entry) { records.append($0) }
             entry.offset = offset
             kept.append(entry)
         }
         self.entries = kept
-        self.bytes = bytes
+        self.records = records
         self.dropped = 0
     }
 
@@ -444,7 +442,7 @@ struct SessionQueue: Sendable {
         if self.changes.isEmpty { self.changes = [] }
         guard self.entries.isEmpty else { return }
         self.entries = Self.noEntries
-        self.bytes = ByteBuffer()
+        self.records.removeAll(keepingCapacityUpTo: 0)
     }
 
     // MARK: Storing
@@ -468,12 +466,9 @@ struct SessionQueue: Sendable {
         self.tail.count > 0 || self.entries.contains { $0.share == share && $0.state != .done }
     }
 
-    func withBytes(of entry: Entry, _ body: (UnsafeRawBufferPointer) -> Void) {
-        guard entry.hasRecord else { return body(UnsafeRawBufferPointer(start: nil, count: 0)) }
-        let start = Int(entry.offset - self.base)
-        self.bytes.withUnsafeReadableBytes { all in
-            body(UnsafeRawBufferPointer(rebasing: all[start..<(start + Int(entry.length))]))
-        }
+    func withRecord(of entry: Entry, _ body: (RecordView) -> Void) {
+        guard entry.hasRecord else { return body(.empty) }
+        self.records.withRecord(at: entry.offset, length: Int(entry.length), body)
     }
 
     mutating func finish(_ index: CircularBuffer<Entry>.Index) {
@@ -508,22 +503,10 @@ struct SessionQueue: Sendable {
             if self._packetIDIndex.isAllocated { self.packetIDIndex = nil }
         }
         guard let first = self.entries.first else {
-            self.base += UInt64(self.bytes.readableBytes)
             // An idle session must not keep the memory of a burst.
             if self.entries.capacity > 1024 { self.entries = Self.noEntries }
-            if self.bytes.storageCapacity > 16 * 1024 {
-                self.bytes = ByteBuffer()
-            } else if self.bytes.writerIndex > 0 {
-                self.bytes.clear()
-            }
-            return
+            return self.records.removeAll(keepingCapacityUpTo: 16 * 1024)
         }
-        let released = Int(first.offset - self.base)
-        guard released > 0 else { return }
-        self.bytes.moveReaderIndex(forwardBy: released)
-        self.base = first.offset
-        if self.bytes.readerIndex > 4096, self.bytes.readerIndex > self.bytes.readableBytes {
-            self.bytes.discardReadBytes()
-        }
+        self.records.remove(before: first.offset)
     }
 }

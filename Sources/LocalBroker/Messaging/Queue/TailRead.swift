@@ -8,6 +8,8 @@ struct TailRead: Sendable {
     var bytesMax: Int
     /// Whether to return messages that are waiting for disk space, instead of waiting until they are stored.
     var includesPostponed: Bool = false
+    /// If set, large payloads are returned as `StoredMessage.payload`.
+    var payloads: StoredPayloads?
     /// Called by the writer's task with the messages that were found.
     var reply: @Sendable ([StoredMessage]) -> Void
     /// An optional predicate. The record of a delivery may be omitted if the predicate returns false for the delivery.
@@ -17,8 +19,15 @@ struct TailRead: Sendable {
 /// A message of a session, read from the storage.
 struct StoredMessage: Sendable {
     var delivery: Stored.Delivery
-    /// The message's record; empty if it is missing from storage or was not requested.
+    /// The message's record without `payload`; empty if it is missing from storage or was not requested.
     var record: [UInt8]
+    /// Nil unless the read asked for shared payloads.
+    var payload: SharedPayload?
+
+    func withRecord<Result>(_ body: (RecordView) -> Result) -> Result {
+        defer { withExtendedLifetime(self.payload) {} }
+        return self.record.withUnsafeBytes { body(RecordView($0, payload: self.payload)) }
+    }
 }
 
 /// A storage whose read of deliveries can stop at the end of a session.
@@ -38,7 +47,7 @@ extension Storage {
             if bytes > read.bytesMax, !deliveries.isEmpty { break }
             deliveries.append(delivery)
         }
-        return try await self.messages(of: deliveries, where: read.wantsRecord)
+        return try await self.messages(of: deliveries, where: read.wantsRecord, sharing: read.payloads)
     }
 
     /// A session's deliveries after a message, in order.
@@ -59,18 +68,30 @@ extension Storage {
     /// Adds the records to deliveries.
     func messages(
         of deliveries: [Stored.Delivery],
-        where isWanted: ((Stored.Delivery) -> Bool)? = nil
+        where isWanted: ((Stored.Delivery) -> Bool)? = nil,
+        sharing payloads: StoredPayloads? = nil
     ) async throws -> [StoredMessage] {
-        let numbers = Set((isWanted.map { deliveries.filter($0) } ?? deliveries).map(\.message)).sorted()
-        guard !numbers.isEmpty else { return deliveries.map { StoredMessage(delivery: $0, record: []) } }
-        let messages: [Stored.Message] =
-            if let database = self as? SQLiteStorage {
-                try await database.queuedMessages(numbers)
+        var records: [UInt64: StoredPayloads.Record] = [:]
+        var missing: Set<UInt64> = []
+        for delivery in deliveries where isWanted?(delivery) != false {
+            if let record: StoredPayloads.Record = payloads?.record(of: delivery) {
+                records[delivery.message] = record
             } else {
-                try await self.messages(numbers)
+                missing.insert(delivery.message)
             }
-        var records: [UInt64: [UInt8]] = [:]
-        for message in messages { records[message.number] = message.record }
-        return deliveries.map { StoredMessage(delivery: $0, record: records[$0.message] ?? []) }
+        }
+        for message in try await self.queued(missing.sorted()) {
+            records[message.number] = payloads?.add(message) ?? (message.record, nil)
+        }
+        return deliveries.map {
+            let record: StoredPayloads.Record? = records[$0.message]
+            return StoredMessage(delivery: $0, record: record?.head ?? [], payload: record?.payload)
+        }
+    }
+
+    private func queued(_ numbers: [UInt64]) async throws -> [Stored.Message] {
+        guard !numbers.isEmpty else { return [] }
+        guard let database = self as? SQLiteStorage else { return try await self.messages(numbers) }
+        return try await database.queuedMessages(numbers)
     }
 }

@@ -123,6 +123,21 @@ package final class RetainedEntry: Sendable {
         }
     }
 
+    /// Calls `body` with the message and its expiry. A large payload is shared with the store instead of being copied.
+    func withMessage<Result>(_ body: (MessageView) -> Result) -> Result {
+        self.withRecord { (record: UnsafeRawBufferPointer) -> Result in
+            guard var message: MessageView = MessageRecord.read(record) else {
+                preconditionFailure("the store holds only records that were readable when they came")
+            }
+            message.expiry = self.expiryMilliseconds ?? 0
+            guard message.bodyCount >= SharedPayload.bytesMin else { return body(message) }
+            let payload: SharedPayload = SharedPayload(last: message.bodyCount, of: self.storage, isBorrowed: true)
+            defer { withExtendedLifetime(payload) {} }
+            message.setPayload(payload, propertiesCount: message.properties.count)
+            return body(message)
+        }
+    }
+
     /// Calls `body` with the record minus its origin field. In that form, the record is the same on all nodes.
     func withComparedRecord<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         self.withRecord { MessageRecord.withoutOrigin($0, body) }

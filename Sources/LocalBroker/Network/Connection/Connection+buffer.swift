@@ -10,6 +10,20 @@ extension Connection {
     @inline(__always)
     func append(_ body: (inout ByteBuffer) -> Void) {
         self.outbound.append(from: self.shard.buffers, body)
+        self.onAppended()
+    }
+
+    /// Appends a PUBLISH, which must not be larger than MQTT allows. A large payload is not copied.
+    @inline(__always)
+    func append(_ message: MessageView, _ header: PublishHeader) {
+        guard message.bodyCount >= SharedPayload.bytesMin, self.outbound.appendShared(message, header) else {
+            return self.append { header.encode(message, into: &$0) }
+        }
+        self.onAppended()
+    }
+
+    @inline(__always)
+    private func onAppended() {
         self.shard.statistics.packetsSent &+= 1
         if !self.isDirty { self.shard.markDirty(self) }
         if self.outbound.count >= Self.flushThreshold { self.onLargeOutbound() }

@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 
 /// Writes the send buffer to the socket. NIO gets only one piece at a time, and reports when there is room again.
 extension Connection {
@@ -6,6 +7,13 @@ extension Connection {
     /// `pipelinePieceBytes` applies instead.
     private static let pieceBytes = 64 * 1024
     private static let pipelinePieceBytes = 256 * 1024
+
+    /// How many bytes of `SendParts` are written before other connections get their turn.
+    private static let sharedTurnBytes: Int = 256 * 1024
+    /// The pieces of `SendParts` that NIO gets. They are copies that each slow client holds, so they are small. With
+    /// TLS, a piece fits the buffer that the handler keeps anyway.
+    private static let sharedPieceBytes: Int = 2048
+    private static let sharedPipelinePieceBytes: Int = 16_000
 
     /// How long messages for the web console are collected before they are written. A write per message would slow down
     /// other clients, and the delay is not noticeable.
@@ -29,8 +37,13 @@ extension Connection {
         return true
     }
 
-    func flush() {
+    func flush(sharedBytesMax: Int = Connection.sharedTurnBytes) {
         guard self.isWritable, let context = self.context, self.outbound.count > 0 else { return }
+        if self.outbound.parts != nil {
+            self.flushParts(bytesMax: sharedBytesMax, context)
+            guard self.isWritable, self.outbound.count > 0 else { return }
+            guard self.outbound.parts == nil else { return self.onWritable() }
+        }
         var buffer: ByteBuffer = self.outbound.take()
         if self.descriptor >= 0 {
             self.flushDirectly(&buffer, context)
@@ -47,19 +60,70 @@ extension Connection {
         case .sent(let count) where count < buffer.readableBytes:
             self.traceSent(buffer, count)
             let piece = self.outbound.keepRest(of: &buffer, afterPiece: count..<count + Self.pieceBytes)
-            self.outbound.pieceCount = piece.readableBytes
-            self.traceSent(piece, piece.readableBytes)
             if count > 0 { self.onTaken(count) }
-            context.writeAndFlush(self.wrapOutboundOut(piece)).assumeIsolated().whenComplete { _ in
-                self.outbound.pieceCount = 0
-                self.onTaken(piece.readableBytes)
-                self.onWritable()
-            }
+            self.write(piece: piece, context)
         case .sent(let count):
             self.traceSent(buffer, count)
             self.outbound.onFullyWritten()
             self.onTaken(count)
         }
+    }
+
+    /// Gives NIO a piece, and writes nothing else until the socket has taken it.
+    private func write(piece: ByteBuffer, _ context: ChannelHandlerContext) {
+        let count: Int = piece.readableBytes
+        self.outbound.pieceCount = count
+        self.traceSent(piece, count)
+        context.writeAndFlush(self.wrapOutboundOut(piece)).assumeIsolated().whenComplete { _ in
+            self.outbound.pieceCount = 0
+            self.onTaken(count)
+            self.onWritable()
+        }
+    }
+
+    /// Writes shared payloads. Without one of the `SocketGrants`, the kernel gets little more than it can send at once.
+    @inline(never)
+    private func flushParts(bytesMax: Int, _ context: ChannelHandlerContext) {
+        let isLimited: Bool = !self.shard.socketGrants.request(for: self.id) { [shard] in
+            shard.connections[$0].map { $0.backlog == 0 && $0.linkState?.undelivered ?? 0 == 0 } ?? true
+        }
+        if exchange(&self.outbound.hasLowUnsentLimit, with: isLimited) != isLimited,
+            let socket: CInt = Self.descriptor(of: context)
+        {
+            DirectSocket.setUnsentLimit(of: socket, isLow: isLimited)
+        }
+        let start: UInt64 = self.progress.bytes
+        while let parts: SendParts = self.outbound.parts, self.isWritable, self.progress.bytes - start < bytesMax {
+            let isDirect: Bool = self.descriptor >= 0
+            if isDirect, self.writeDirectly(parts, context) { continue }
+            let piece = parts.takePiece(bytesMax: isDirect ? Self.sharedPieceBytes : Self.sharedPipelinePieceBytes)
+            self.outbound.releaseEmptyParts()
+            self.write(piece: piece, context)
+        }
+    }
+
+    /// - Returns: false if bytes are left that the socket has no room for.
+    private func writeDirectly(_ parts: SendParts, _ context: ChannelHandlerContext) -> Bool {
+        var room: Int = self.outbound.hasLowUnsentLimit ? DirectSocket.sharedUnsentBytesMax : Self.sharedTurnBytes
+        if room < min(parts.count, Self.sharedTurnBytes) {
+            room += TCPStatus(of: context.channel)?.sendableBytes ?? Self.sharedTurnBytes
+        }
+        var offered: Int = 0
+        let outcome: DirectSocket.Outcome = parts.withFirst(min(room, Self.sharedTurnBytes)) { pieces in
+            offered = pieces.reduce(0) { $0 + $1.count }
+            let outcome: DirectSocket.Outcome = DirectSocket.send(pieces, to: self.descriptor)
+            if case .sent(let count) = outcome { self.traceSent(pieces, count) }
+            return outcome
+        }
+        guard case .sent(let count) = outcome else {
+            self.outbound.removeAll()
+            context.close(promise: nil)
+            return true
+        }
+        parts.removeFirst(count)
+        self.outbound.releaseEmptyParts()
+        if count > 0 { self.onTaken(count) }
+        return count == offered
     }
 
     private func flushThroughPipeline(_ buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
@@ -96,10 +160,19 @@ extension Connection {
         }
     }
 
+    private func traceSent(_ pieces: [UnsafeRawBufferPointer], _ count: Int) {
+        var remaining: Int = count
+        for piece in pieces where remaining > 0 {
+            guard let trace = self.trace else { return }
+            self.continueTrace(trace, sent: UnsafeRawBufferPointer(rebasing: piece.prefix(remaining)))
+            remaining -= piece.count
+        }
+    }
+
     /// Handles a send buffer that has grown large. If the client keeps up, it is flushed after the current publish.
     func onLargeOutbound() {
         if self.isWritable {
-            self.shard.flushes.addOverdue(self)
+            self.shard.flushes.addOverdue(self, mayWait: self.outbound.parts != nil)
         } else {
             self.delivery.noteStuck()
             self.outbound.prepareToGrow()
@@ -115,6 +188,8 @@ extension Connection {
     /// The socket or the pipeline has become writable again.
     func onWritable() {
         guard self.isWritable, self.isOpen, !self.isDirty else { return }
-        self.shard.markDirty(self)
+        guard self.outbound.parts != nil else { return self.shard.markDirty(self) }
+        self.shard.flushes.addLate(self)
+        self.shard.beginTick()
     }
 }

@@ -17,7 +17,9 @@ extension Connection {
     @inline(never)
     func holdForLink(_ message: MessageView, retain: Bool, identifier: UInt32, _ session: Session) -> Bool {
         // Holding must not lose a message. It could expire here, or a failover replay could take it for delivered.
+        // It must not copy a shared payload either.
         guard let gate = self.linkGate, !gate.isEmpty || self.waitsForLink(session), self.isPumping(session),
+            message.bodyCount < SharedPayload.bytesMin,
             message.expiry == 0, !session.followsReplay, self.shard.limits.memoryLevel == 0
         else {
             self.openLinkGate()

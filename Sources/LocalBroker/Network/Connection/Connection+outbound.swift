@@ -46,7 +46,7 @@ extension Connection {
         }
         guard self.accepts(size) else { return }
         self.countSent(message.payload.count)
-        self.append { header.encode(message, into: &$0) }
+        self.append(message, header)
     }
 
     /// Sends a message that may need a topic alias, or the removal of a mount point or a stamp, if `isRight` accepts
@@ -87,7 +87,7 @@ extension Connection {
     @inline(__always)
     private func appendChanged(_ message: MessageView, _ header: PublishHeader) {
         self.countSent(message.payload.count)
-        self.append { header.encode(message, into: &$0) }
+        self.append(message, header)
         self.topics.onSent(message, header)
     }
 
@@ -146,8 +146,7 @@ extension Connection {
         )
         if session.followsReplay { self.noteSendingForReplay(message.id, retain: header.retain) }
         self.countSent(message.payload.count)
-        self.append { header.encode(message, into: &$0) }
-        self.pacer.onPaced(bytes: self.outbound.count &- self.outbound.recentStart)
+        self.paced { self.append(message, header) }
         self.progress.onMessageSent()
     }
 
@@ -240,14 +239,14 @@ extension Connection {
 
     /// Retransmits a PUBLISH or PUBREL that an earlier connection left unfinished. Returns false if the message is not
     /// sent, for example because it is too large for this client. It then counts as delivered. [MQTT-3.1.2-25]
-    private func resend(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
+    private func resend(_ entry: SessionQueue.Entry, _ record: RecordView) -> Bool {
         guard entry.state == .awaitingComplete else { return self.send(entry, record, isDuplicate: true) }
         self.release(entry.packetID, isStored: entry.message != 0)
         return true
     }
 
     /// Sends a queued message. False if it has expired, or is too large or forbidden for this client.
-    private func send(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer, isDuplicate: Bool) -> Bool {
+    private func send(_ entry: SessionQueue.Entry, _ record: RecordView, isDuplicate: Bool) -> Bool {
         guard let message = MessageRecord.read(record) else {
             preconditionFailure("a session's log holds only records that this process wrote")
         }
@@ -336,7 +335,7 @@ extension Connection {
             return self.sendChanged(message, header) { $0 <= self.maximumPacketSize }
         }
         self.countSent(message.payload.count)
-        self.append { header.encode(message, into: &$0) }
+        self.append(message, header)
         return true
     }
 }

@@ -108,7 +108,7 @@ extension Connection {
         return state
     }
 
-    private static func descriptor(of context: ChannelHandlerContext) -> CInt? {
+    static func descriptor(of context: ChannelHandlerContext) -> CInt? {
         // NIO still owns the descriptor, which is used only until the channel closes. This throws if it has closed
         // already.
         try? context.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: CInt.self) { $0 }

@@ -414,7 +414,7 @@ final class Connection: ChannelInboundHandler {
     /// Flushes the send buffer, half-closes the socket, and gives the client a moment to read. Closing a socket with
     /// unread input would reset the connection, and the client would miss the reason.
     func closeAfterFlush() {
-        self.flush()
+        self.flush(sharedBytesMax: .max)
         let context = self.context
         self.onClosed()
         guard let context else { return }
@@ -446,7 +446,7 @@ final class Connection: ChannelInboundHandler {
         if let upload = self.inbound.upload.take() { self.release(upload) }
         self.login.take()?.cancel()
         self.clientAccess?.exchange?.cancel()
-        _ = self.outbound.take()
+        self.outbound.removeAll()
         self.shard.shared.completedJobs.onClosing(self)
         if let session = self.session { self.shard.noteOpenReceipts(of: session, self.openReceipts) }
         self.acknowledgements.removeAll()

@@ -3,19 +3,29 @@ import Protocol
 
 /// The bytes that wait to be written to a client. Those that the socket does not take stay here, where they count
 /// towards the client's limits.
+///
+/// Packets are normally encoded into one buffer. A message with a large payload moves that buffer's contents to
+/// `parts`, and follows them there. The buffer is written only once no parts are left.
 struct SendBuffer {
+    /// Nil instead of empty.
+    private(set) var parts: SendParts?
     private var bytes = ByteBuffer()
-    /// How many bytes at the beginning belong to a packet that was sent in part.
-    private(set) var head: Int = 0
+    /// How many bytes at the beginning of `bytes` belong to a packet that was sent in part.
+    private var head: Int = 0
     /// Where a packet begins, usually the last one. A search for the last packet starts here.
     private(set) var recentStart: Int = 0
     /// The size of the piece that NIO holds because the socket did not take all of the last write; otherwise 0. Nothing
     /// may overtake the piece.
     var pieceCount: Int = 0
     var isChannelWritable: Bool = true
+    /// Whether the socket has the limit `DirectSocket.sharedUnsentBytesMax`.
+    var hasLowUnsentLimit: Bool = false
 
     var isWritable: Bool { self.pieceCount == 0 && self.isChannelWritable }
-    var count: Int { self.bytes.readableBytes }
+    @inline(__always)
+    var count: Int { self.bytes.readableBytes &+ (self.parts?.count ?? 0) }
+    /// How many bytes at the beginning belong to a packet that was sent in part.
+    var unfinishedCount: Int { self.parts?.head ?? self.head }
 
     @inline(__always)
     mutating func append(from pool: @autoclosure () -> BufferPool, _ body: (inout ByteBuffer) -> Void) {
@@ -29,17 +39,53 @@ struct SendBuffer {
         body(&self.bytes)
     }
 
+    /// - Returns: false if the message has no `SharedPayload`, and must be copied instead.
+    @inline(never)
+    mutating func appendShared(_ message: MessageView, _ header: PublishHeader) -> Bool {
+        guard let (rest, payload) = message.split(hasProperties: header.version == .v5) else { return false }
+        let parts: SendParts = self.parts ?? SendParts()
+        self.parts = parts
+        let packets: ByteBuffer = self.take()
+        if packets.readableBytes > 0 {
+            // A short run of packets must not keep a buffer that was meant to grow.
+            let isSparse: Bool = packets.readableBytes < packets.storageCapacity / 4
+            parts.append(packets: isSparse ? ByteBuffer(bytes: packets.readableBytesView) : packets, head: self.head)
+        }
+        self.onFullyWritten()
+        var start: ByteBuffer = ByteBuffer()
+        header.encode(
+            topic: message.topic,
+            properties: rest.properties,
+            payload: rest.payload,
+            followedBy: (properties: message.properties.count - rest.properties.count, payload: message.payload.count),
+            into: &start
+        )
+        // A message that sets a topic alias must arrive, because later ones may use the alias.
+        let isDispensable: Bool = header.qos == .atMostOnce && (header.topicAlias == 0 || message.topic.isEmpty)
+        parts.append(header: start, payload: payload, isDispensable: isDispensable)
+        return true
+    }
+
+    /// Must follow any removal from `parts`.
+    mutating func releaseEmptyParts() {
+        if self.parts?.count == 0 { self.parts = nil }
+    }
+
+    mutating func removeAll() {
+        (self.parts, self.bytes) = (nil, ByteBuffer())
+    }
+
     mutating func removeLast(_ count: Int) {
         self.bytes.moveWriterIndex(to: self.bytes.writerIndex - count)
         self.recentStart = self.head
     }
 
     mutating func prepareToGrow() {
-        guard self.bytes.storageCapacity < ProcessMemory.largeBlockBytes else { return }
+        guard self.parts == nil, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes else { return }
         self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
     }
 
-    /// Removes all bytes. If they are written, `onFullyWritten` or `keepRest` must follow.
+    /// Removes all bytes after `parts`. If they are written, `onFullyWritten` or `keepRest` must follow.
     mutating func take() -> ByteBuffer { exchange(&self.bytes, with: ByteBuffer()) }
 
     mutating func onFullyWritten() { (self.head, self.recentStart) = (0, 0) }
@@ -68,9 +114,13 @@ struct SendBuffer {
     ///
     /// - Returns: how many were dropped.
     mutating func shed(keepBytes: Int, version: ProtocolVersion) -> Int {
-        let count: Int = PacketShedding.shed(&self.bytes, head: self.head, version: version, keepBytes: keepBytes)
+        let earlier: Int =
+            self.parts?.shed(keepBytes: max(0, keepBytes - self.bytes.readableBytes), version: version) ?? 0
+        self.releaseEmptyParts()
+        let keep: Int = max(0, keepBytes - (self.parts?.count ?? 0))
+        let count: Int = PacketShedding.shed(&self.bytes, head: self.head, version: version, keepBytes: keep)
         self.recentStart = self.head
         if count > 0 { PacketShedding.releaseMemory(&self.bytes) }
-        return count
+        return earlier + count
     }
 }

@@ -54,7 +54,7 @@ extension Session {
         if let entry: SessionQueue.Entry = self.state.queue.entries.first(where: { $0.state != .done && $0.hasRecord })
         {
             var time: UInt64 = .max
-            self.state.queue.withBytes(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }
+            self.state.queue.withRecord(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }
             seconds = max(seconds, Int((shard.wallMilliseconds - min(time, shard.wallMilliseconds)) / 1_000))
         }
         // Time spent offline does not count, so the delay is at most the age of the connection.

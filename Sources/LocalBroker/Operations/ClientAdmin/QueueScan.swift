@@ -68,7 +68,7 @@ package struct QueueScan: Sendable {
     var needsRecords: Bool { !self.purges || self.isSelective }
 
     /// - Parameter record: the message's record; empty if the queue did not keep it.
-    func matches(_ record: UnsafeRawBufferPointer) -> Bool {
+    func matches(_ record: RecordView) -> Bool {
         guard self.isSelective else { return true }
         guard let message: MessageView = MessageRecord.read(record) else { return false }
         if let limit: UInt64 = self.queuedBefore, PublicationTime.of(message) ?? .max >= limit { return false }
@@ -92,7 +92,7 @@ package struct QueuedMessage: Sendable {
     /// In milliseconds since the Unix epoch. Nil if it is unknown, as for messages that release 0.3.0 has queued.
     package let time: UInt64?
 
-    init(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer) {
+    init(_ entry: SessionQueue.Entry, record: RecordView) {
         let message: MessageView? = MessageRecord.read(record)
         self.isInFlight = entry.state != .waiting
         self.qos = entry.qos

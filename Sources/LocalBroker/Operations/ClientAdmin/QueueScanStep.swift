@@ -73,7 +73,7 @@ final class QueueScanStep {
         if self.part.deleted > 0 { self.shard.storeChanges(of: self.session) }
     }
 
-    private func selects(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
+    private func selects(_ entry: SessionQueue.Entry, _ record: RecordView) -> Bool {
         guard entry.state != .done, self.shares?.contains(entry.share) != false else { return false }
         guard self.scan.makesRoom else { return self.scan.matches(record) }
         guard entry.state == .waiting else { return false }
@@ -91,7 +91,7 @@ final class QueueScanStep {
         !self.isStored || entry.message > self.position.after && entry.message <= self.position.through
     }
 
-    private func list(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer) {
+    private func list(_ entry: SessionQueue.Entry, _ record: RecordView) {
         let message = QueuedMessage(entry, record: record)
         self.part.messages.append(message)
         self.listedBytes += (message.topic?.utf8.count ?? 0) + message.payloadStart.count
@@ -105,7 +105,7 @@ final class QueueScanStep {
         let skipped: Int = self.isStored ? 0 : Int(clamping: self.position.after)
         for entry in log.entries.lazy.filter({ $0.state != .done }).dropFirst(skipped) where self.isAhead(entry) {
             if self.isFull { return }
-            log.withBytes(of: entry) { if self.selects(entry, $0) { self.list(entry, $0) } }
+            log.withRecord(of: entry) { if self.selects(entry, $0) { self.list(entry, $0) } }
             self.position.after = self.isStored ? entry.message : self.position.after + 1
         }
     }
@@ -184,7 +184,7 @@ final class QueueScanStep {
             self.position.after = message.delivery.message
             guard let entry = SessionQueue.Entry(message.delivery) else { continue }
             // The pointer does not leave the closure.
-            message.record.withUnsafeBytes { (record: UnsafeRawBufferPointer) -> Void in
+            message.withRecord { (record: RecordView) -> Void in
                 guard self.selects(entry, record) else { return }
                 guard self.scan.purges else { return self.list(entry, record) }
                 self.session.state.queue.removeInTail(entry)
@@ -216,11 +216,11 @@ extension SessionQueue {
     ///
     /// - Parameter isRemoved: gets the index that an entry had before the call. The record is valid only during the
     ///   call.
-    fileprivate mutating func removeAll(where isRemoved: (Int, Entry, UnsafeRawBufferPointer) -> Bool) {
+    fileprivate mutating func removeAll(where isRemoved: (Int, Entry, RecordView) -> Bool) {
         func decide(_ offset: Int, in log: borrowing SessionQueue) -> Bool {
             var result: Bool = false
             let entry: Entry = log.entry(offset)
-            if entry.state != .done { log.withBytes(of: entry) { result = isRemoved(offset, entry, $0) } }
+            if entry.state != .done { log.withRecord(of: entry) { result = isRemoved(offset, entry, $0) } }
             return result
         }
         // The kept messages move to the end in their order, which leaves the removed ones as the oldest.
@@ -241,6 +241,6 @@ extension SessionQueue {
         }
         guard count > 0 else { return }
         self.releaseDropped()
-        if self.bytes.readableBytes > 2 * self.heldBytes + 4096 { self.compact() }
+        if self.records.count > 2 * self.heldBytes + 4096 { self.compact() }
     }
 }

@@ -161,7 +161,7 @@ extension SessionQueue {
         // The other broker's identifiers need not be consecutive.
         self.hasGaps = true
         // The queue copies the record before the closure returns.
-        return record.withUnsafeReadableBytes { self.add(migrated: $0, entry) }
+        return record.withUnsafeReadableBytes { self.add(migrated: RecordView($0), entry) }
     }
 }
 

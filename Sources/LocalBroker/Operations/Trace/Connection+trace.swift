@@ -25,7 +25,7 @@ extension Connection {
         var fromClient = PacketReader(.fromClient, self.version)
         // The start of a packet may already be buffered. Input that waits because of a stall is recorded later.
         self.inbound.unparsed.withUnsafeReadableBytes { fromClient.take($0, at: self.shard.wallTime(ago: 0)) { _ in } }
-        let toClient = PacketReader(.toClient, self.version, skipping: self.outbound.head)
+        let toClient = PacketReader(.toClient, self.version, skipping: self.outbound.unfinishedCount)
         self.trace = ConnectionTrace(trace, fromClient: fromClient, toClient: toClient)
     }
 

@@ -7,6 +7,7 @@ import NIOCore
 final class FlushQueue {
     /// How many connections the end of a tick flushes at once.
     private static let flushesMax: Int = 128
+    private static let overdueMax: Int = 16
 
     @exclusivity(unchecked) private var dirty: [Connection] = []
     /// Connections that are flushed in turns, after all others.
@@ -21,14 +22,22 @@ final class FlushQueue {
         self.dirty.append(connection)
     }
 
+    /// Adds a connection that is in the middle of a large message, and must not keep the loop from its sockets.
+    func addLate(_ connection: Connection) {
+        connection.isDirty = true
+        self.late.append(connection)
+    }
+
     func add(_ outlet: PeerOutlet) {
         outlet.isDirty = true
         self.outlets.append(outlet)
     }
 
     /// Schedules a connection with a large send buffer to be flushed right after the current publish.
-    func addOverdue(_ connection: Connection) {
-        self.overdue.append(connection)
+    ///
+    /// - Parameter mayWait: the buffer takes little memory, so the connection keeps its usual turn if many are overdue.
+    func addOverdue(_ connection: Connection, mayWait: Bool) {
+        if !mayWait || self.overdue.count < Self.overdueMax { self.overdue.append(connection) }
     }
 
     /// Runs `deliver`, and flushes the connections that it touches after all others.

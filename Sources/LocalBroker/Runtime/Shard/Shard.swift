@@ -56,6 +56,8 @@ final class Shard {
     let sessions = SessionTable()
     let flushes = FlushQueue()
     let replayTurns: ReplayTurns = ReplayTurns()
+    let recentRecords: RecentRecords = RecentRecords()
+    var socketGrants: SocketGrants = SocketGrants()
     let buffers: BufferPool
     /// The number of subscription changes whose acknowledgements wait for the routing table.
     var awaitedRouteChanges = 0

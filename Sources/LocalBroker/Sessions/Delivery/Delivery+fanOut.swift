@@ -25,15 +25,13 @@ struct FanOut {
     static let bytesMax = 16 * 1024
 
     let origin: Origin
-    /// `MessageRecord`s, each preceded by its length in four bytes. A variable byte integer could not hold the length
-    /// of the largest record.
-    var records: ByteBuffer
-    var count = 1
+    private var records: RecordBuffer = RecordBuffer()
+    private var places: [(offset: UInt64, length: Int)] = []
     let receivers: [CrossShardBuffer.Receiver]
     /// Lists that the receivers' `furtherIdentifiers` point into.
     let identifiers: [(identifier: UInt32, next: UInt32)]
     /// This fan-out's contribution to `Delivery.fanOutWork`.
-    var work: Int
+    private(set) var work: Int = 0
     /// The node where the messages were published, and the number of the first one in the fan-out queue.
     let node: PeerSlot
     let number: UInt64
@@ -42,24 +40,42 @@ struct FanOut {
     /// Called when all receivers have the messages.
     var afterwards: [() -> Void] = []
 
-    static func append(_ message: MessageView, size: Int, to records: inout ByteBuffer) {
-        records.writeInteger(UInt32(size), endianness: .host)
-        MessageRecord.append(message, qos: message.qos, to: &records, keepsOrigin: true)
+    init(
+        origin: Origin,
+        receivers: [CrossShardBuffer.Receiver],
+        identifiers: [(identifier: UInt32, next: UInt32)],
+        node: PeerSlot,
+        number: UInt64
+    ) {
+        (self.origin, self.receivers, self.identifiers) = (origin, receivers, identifiers)
+        (self.node, self.number) = (node, number)
     }
 
-    /// The messages point into `records`.
-    static func messages(in records: UnsafeRawBufferPointer) -> [MessageView] {
+    /// The number and size of the messages.
+    var count: Int { self.places.count }
+    var byteCount: Int { self.records.count }
+
+    mutating func append(_ message: MessageView, work: Int) {
+        let offset: UInt64 = self.records.end
+        self.places.append((offset, self.records.append(message, qos: message.qos, keepsOrigin: true)))
+        self.work += work
+    }
+
+    /// The messages are valid only during the call.
+    func withMessages(_ body: ([MessageView]) -> Void) {
         var messages: [MessageView] = []
-        var end = 0
-        while end < records.count {
-            let start = end + MemoryLayout<UInt32>.size
-            end = start + Int(records.loadUnaligned(fromByteOffset: end, as: UInt32.self))
-            guard let message = MessageRecord.read(UnsafeRawBufferPointer(rebasing: records[start..<end])) else {
-                preconditionFailure("a fan-out holds only records that this process wrote")
+        func collect() {
+            guard messages.count < self.count else { return body(messages) }
+            let (offset, length) = self.places[messages.count]
+            self.records.withRecord(at: offset, length: length) { record in
+                guard let message = MessageRecord.read(record) else {
+                    preconditionFailure("a fan-out holds only records that this process wrote")
+                }
+                messages.append(message)
+                collect()
             }
-            messages.append(message)
         }
-        return messages
+        collect()
     }
 }
 
@@ -107,29 +123,22 @@ extension Delivery {
     func queue(_ message: MessageView, from origin: FanOut.Origin, _ context: inout PublishContext) {
         guard !self.receivers.isEmpty else { return }
         let size = MessageRecord.size(of: message, keepsOrigin: true)
-        let work = self.receivers.count * (1 + size / 1024)
+        // A shared payload is not copied for each receiver. It counts once, which bounds the queue's memory.
+        let sharedBytes: Int = message.sharedPayload?.count ?? 0
+        let work: Int = self.receivers.count * (1 + (size - sharedBytes) / 1024) + sharedBytes / 256
         self.lastFanOut += 1
-        if self.mayJoinLastFanOut(size: size, from: origin, node: context.node) {
-            self.fanOuts.modify(self.fanOuts.index(before: self.fanOuts.endIndex)) { last in
-                FanOut.append(message, size: size, to: &last.records)
-                last.count += 1
-                last.work += work
-            }
-        } else {
-            var records = ByteBufferAllocator().buffer(capacity: MemoryLayout<UInt32>.size + size)
-            FanOut.append(message, size: size, to: &records)
+        if !self.mayJoinLastFanOut(size: size, from: origin, node: context.node) {
             self.fanOuts.append(
                 FanOut(
                     origin: origin,
-                    records: records,
                     receivers: self.receivers,
                     identifiers: self.joinedIdentifiers,
-                    work: work,
                     node: context.node,
                     number: self.lastFanOut
                 )
             )
         }
+        self.fanOuts.modify(self.fanOuts.index(before: self.fanOuts.endIndex)) { $0.append(message, work: work) }
         self.beginJoining()
         self.fanOutWork += work
         self.shard.beginTick()
@@ -144,7 +153,7 @@ extension Delivery {
     private func mayJoinLastFanOut(size: Int, from origin: FanOut.Origin, node: PeerSlot) -> Bool {
         guard let last = self.fanOuts.last, last.next == 0, last.afterwards.isEmpty, last.origin == origin,
             last.node == node, last.count < FanOut.countMax,
-            last.records.readableBytes + size <= FanOut.bytesMax, last.identifiers.isEmpty,
+            last.byteCount + size <= FanOut.bytesMax, last.identifiers.isEmpty,
             self.joinedIdentifiers.isEmpty, last.receivers == self.receivers
         else { return false }
         // A hook's view of a message and its stored record are created once for all receivers, which requires
@@ -175,19 +184,20 @@ extension Delivery {
     }
 
     private func resume(with fanOut: inout FanOut, until end: NIODeadline, _ context: inout PublishContext) {
-        fanOut.records.withUnsafeReadableBytes { records in
-            let messages = FanOut.messages(in: records)
+        var next: Int = fanOut.next
+        defer { fanOut.next = next }
+        fanOut.withMessages { messages in
             self.beginMessage()
             self.joinedIdentifiers = fanOut.identifiers
             repeat {
-                let receiver = fanOut.receivers[fanOut.next]
+                let receiver = fanOut.receivers[next]
                 if messages.count == 1 {
                     self.deliverJoined(messages[0], to: receiver, isShared: true, &context)
                 } else {
                     self.deliver(messages, numberedFrom: fanOut.number, to: receiver, &context)
                 }
-                fanOut.next += 1
-            } while fanOut.next < fanOut.receivers.count && (fanOut.next % 4 != 0 || self.shard.eventLoop.now < end)
+                next += 1
+            } while next < fanOut.receivers.count && (next % 4 != 0 || self.shard.eventLoop.now < end)
         }
     }
 

@@ -33,6 +33,9 @@ extension Delivery {
 
     func deliverJoined(_ message: MessageView, _ context: inout PublishContext) {
         let isShared = self.receivers.count > 2
+        var message: MessageView = message
+        let payload: SharedPayload? = message.sharePayload(among: self.receivers.count)
+        defer { withExtendedLifetime(payload) {} }
         for receiver in self.receivers { self.deliverJoined(message, to: receiver, isShared: isShared, &context) }
     }
 

@@ -68,6 +68,8 @@ extension Delivery {
         if context.isFromLaggingPeer, message.id.isPresent, message.isRedirected { context.isFromLaggingPeer = false }
         self.publishSerial &+= 1
         self.beginMessage()
+        let payload: SharedPayload? = message.sharePayload(among: self.matches.routeCount)
+        defer { withExtendedLifetime(payload) {} }
         if self.mustQueue(message.qos, context) {
             self.collect(message, &context)
             self.queue(message, from: FanOut.Origin(shard: self.shard.index, connection: context.connection), &context)
@@ -336,6 +338,9 @@ extension Delivery {
         self.publishSerial &+= 1
         self.beginMessage()
         let count = receivers.count / CrossShardBuffer.receiverSize
+        var message: MessageView = message
+        let payload: SharedPayload? = message.sharePayload(among: count)
+        defer { withExtendedLifetime(payload) {} }
         let mustQueue = self.isForTurns(message.qos, count) || (!self.fanOuts.isEmpty && self.isBehind(origin))
         if count == 1, !mustQueue {
             self.deliverAlone(message, to: CrossShardBuffer.receiver(0, in: receivers), &context)

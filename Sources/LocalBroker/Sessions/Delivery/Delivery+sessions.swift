@@ -89,7 +89,9 @@ extension Delivery {
         if connection.linkGate != nil, connection.holdForLink(message, retain: retain, identifier: identifier, session)
         {
             // `pump` sends the message later.
-        } else if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing {
+        } else if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing,
+            message.bodyCount < SharedPayload.bytesMin
+        {
             if session.followsReplay { connection.noteSendingForReplay(message.id, retain: false) }
             self.template.withBytes(of: message, version: connection.version) {
                 connection.send(encoded: $0, of: message)
@@ -175,7 +177,9 @@ extension Delivery {
         // the queued message keeps its origin for that check.
         let keepsOrigin: Bool =
             message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isRetransmitted
-        PublicationTime.with(keepsOrigin ? nil : self.shard.wallMilliseconds, asOriginOf: message) {
+        let time: UInt64 =
+            message.sharedPayload.flatMap { self.shard.recentRecords.time(of: $0) } ?? self.shard.wallMilliseconds
+        PublicationTime.with(keepsOrigin ? nil : time, asOriginOf: message) {
             self.append($0, to: session, qos, retain, subscriptionIdentifier, share, &context)
         }
     }
@@ -213,7 +217,7 @@ extension Delivery {
         if session.state.hasLedger, message.id.isPresent, share == 0, qos != .atMostOnce {
             self.shard.reconciler.queued.insert(message.id, in: session)
         }
-        if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
+        if session.state.storedNumber != 0, self.shard.continuesInTail(session, size: message.bodyCount) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
         } else if self.sendImmediately(message, to: session, qos, retain, subscriptionIdentifier, share, &context) {
             return
@@ -224,7 +228,7 @@ extension Delivery {
                 retain: retain,
                 subscriptionIdentifier: subscriptionIdentifier,
                 share: share,
-                storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session),
+                storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session),
                 keepsOrigin: true
             )
             if session.state.storedNumber != 0 {
@@ -282,7 +286,7 @@ extension Delivery {
             subscriptionIdentifier: subscriptionIdentifier
         )
         guard connection.canSendAtOnce(message, header, of: session) else { return false }
-        let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session)
+        let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session)
         connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
         if number != 0 { self.shard.storeLastDelivery(message, of: session) }
         if !session.isBridge { self.applyBackpressure(for: session, connection, after: message, &context) }

@@ -214,6 +214,8 @@ extension Delivery {
         self.beginMessage()
         var message = message
         message.groups = UnsafeRawBufferPointer(start: nil, count: 0)
+        let payload: SharedPayload? = message.sharePayload(among: groups.filters.count)
+        defer { withExtendedLifetime(payload) {} }
         var unassigned = ByteBuffer()
         for filter in groups.filters {
             var request = ShareChooser.Request(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)

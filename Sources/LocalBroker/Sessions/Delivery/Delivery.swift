@@ -31,6 +31,7 @@ import Synchronization
 /// - A message from a peer goes only to this node's clients. The exception is a message for a share group that has no
 ///   member left here.
 /// - A `MessageView` points into a buffer that is valid only during the call, so anything that keeps it must copy it.
+///   A large payload is copied once, and then shared (`SharedPayload`).
 ///
 /// Delivery never blocks. It collects its requirements in the `PublishContext`, and `publish` returns them:
 ///
@@ -67,7 +68,8 @@ final class Delivery {
     /// The peers that get the message for one of their group members, each with the group's number.
     @exclusivity(unchecked) var remoteShares: [(receiver: CrossShardBuffer.Receiver, group: UInt32)] = []
     @exclusivity(unchecked) var publishSerial: UInt64 = 0
-    /// The number and the record under which the message is stored; 0 until a stored session gets it.
+    /// The number and the record under which the message is stored; 0 until a stored session gets it. A message
+    /// with a shared payload has them in `RecentRecords` instead.
     @exclusivity(unchecked) var storedMessage: UInt64 = 0
     @exclusivity(unchecked) private var record: [UInt8]?
     @exclusivity(unchecked) private var recordScratch = ByteBuffer()
@@ -103,6 +105,7 @@ final class Delivery {
     // The embedding application.
 
     var local = LocalPublishing()
+    let sharedBatch: SharedFeedBatch = SharedFeedBatch()
 
     // Share groups.
 
@@ -158,7 +161,9 @@ final class Delivery {
     /// The number under which the current message is stored for a session. The shard's sessions share one number. A
     /// session whose queue already has that number or a higher one gets a new number, because numbers must increase
     /// within a queue.
-    func storedNumber(for session: Session) -> UInt64 {
+    @inline(__always)
+    func storedNumber(of message: MessageView, for session: Session) -> UInt64 {
+        guard message.sharedPayload == nil else { return self.storedNumber(ofShared: message, for: session) }
         if self.storedMessage == 0 { self.record = nil }
         if self.storedMessage <= session.state.queue.lastMessage {
             self.storedMessage = self.shard.nextMessage(behind: session.state.queue.lastMessage)
@@ -166,8 +171,24 @@ final class Delivery {
         return self.storedMessage
     }
 
-    /// The current message as it is stored, once it has a number.
+    @inline(never)
+    private func storedNumber(ofShared message: MessageView, for session: Session) -> UInt64 {
+        self.recordScratch.clear()
+        let shared: SharedPayload? = MessageRecord.appendHead(of: message, qos: message.qos, to: &self.recordScratch)
+        defer { withExtendedLifetime(shared) {} }
+        return self.recordScratch.withUnsafeReadableBytes {
+            self.shard.number(RecordView($0, payload: shared), behind: session.state.queue.lastMessage)
+        }
+    }
+
+    /// The current message as it is stored, directly after `storedNumber`.
     func storedRecord(of message: MessageView) -> [UInt8] {
+        if message.sharedPayload != nil {
+            guard let record: [UInt8] = self.shard.recentRecords.latest?.record else {
+                preconditionFailure("a message is numbered before it is stored")
+            }
+            return record
+        }
         if let record = self.record { return record }
         self.recordScratch.clear()
         MessageRecord.append(message, qos: message.qos, to: &self.recordScratch)

@@ -395,15 +395,12 @@ final class RetainedCatchUp {
             )
             return false
         }
-        return entry.withRecord { (record) -> Bool in
-            guard var value: MessageView = MessageRecord.read(record), self.shard.retainedPublishers.mayPublish(value)
-            else {
-                return false
-            }
+        return entry.withMessage { (value: MessageView) -> Bool in
+            guard self.shard.retainedPublishers.mayPublish(value) else { return false }
+            var value: MessageView = value
             let isWill: Bool = PublicationTime.of(value) != nil
             if value.id.isWill, self.shard.shared.wills.isSuperseded(value.id, asOf: UInt64.max) { return isWill }
             value.id = .absent
-            value.expiry = entry.expiryMilliseconds ?? 0
             value.origin = UnsafeRawBufferPointer(start: nil, count: 0)
             self.send(value, topic, to: clients)
             return isWill

@@ -4,7 +4,7 @@ import Protocol
 struct RetainedDelivery: Sendable {
     /// How many messages one lookup returns at most.
     static let chunkCount = 64
-    /// A replay pauses while the client has more unacknowledged data than this, because its queue holds copies.
+    /// A replay pauses while the client has more unacknowledged data than this, because its queue may hold copies.
     static let queuedBytesMax: Int = 4 << 20
     /// A larger message waits until the socket takes data, instead of joining the rest of its chunk in the send buffer.
     static let smallMessageBytes: Int = 16 << 10
@@ -25,12 +25,12 @@ struct RetainedDelivery: Sendable {
 }
 
 extension RetainedChunk {
-    /// The work of finding and sending the chunk's messages, expressed in bytes. A chunk that is not the last may have
-    /// skipped many topics.
+    /// The work of finding and sending the chunk's messages, expressed in bytes. The search may have skipped many
+    /// topics.
     ///
     /// - Parameter limit: the number of messages that was requested.
     func work(limit: Int) -> Int {
-        let steps = self.next == nil ? self.entries.count + 1 : limit
+        let steps = self.next == nil ? max(self.entries.count + 1, self.effort) : limit
         return self.entries.reduce(steps * RetainedQueueBudget.stepBytes) { $0 + $1.recordCount }
     }
 }
@@ -68,12 +68,24 @@ extension Connection {
     }
 
     /// Whether a retained message can be sent now, without being dropped or piling up in memory. If not, an
-    /// acknowledgement or a writable socket continues the replay.
+    /// acknowledgement, a writable socket or a write to storage continues the replay.
     fileprivate func takes(_ entry: RetainedEntry, of replay: RetainedDelivery, _ session: Session) -> Bool {
         guard entry.recordCount <= RetainedDelivery.smallMessageBytes || self.acceptsMessages else { return false }
+        if entry.recordCount > SharedPayload.bytesMin, replay.options.qos > 0, session.state.storedNumber != 0,
+            self.shard.recentRecords.isAhead
+        {
+            self.pumpAfterWrite()
+            return false
+        }
         let queued: Int = session.state.queue.byteCount
         return replay.options.qos == 0 || queued == 0
             || queued <= RetainedDelivery.queuedBytesMax && self.shard.hasRoom(for: entry.recordCount, in: session)
+    }
+
+    private func pumpAfterWrite() {
+        let records: RecentRecords = self.shard.recentRecords
+        guard records.wait(self.id, { [weak self] in self?.pump() }) else { return }
+        self.shard.afterStorage(ifNeeded: true) { records.onWritten() }
     }
 
     private func sendRetainedChunks(to session: Session) {
@@ -167,12 +179,9 @@ extension Shard {
     }
 
     private func withMessage(of entry: RetainedEntry, for session: Session, _ body: (MessageView) -> Void) {
-        entry.withRecord { (record: UnsafeRawBufferPointer) -> Void in
-            guard var message = MessageRecord.read(record) else {
-                preconditionFailure("the store holds only records that were readable when they came")
-            }
+        entry.withMessage { (message: MessageView) -> Void in
             guard self.mayRead(message.topic, session), self.retainedPublishers.mayPublish(message) else { return }
-            message.expiry = entry.expiryMilliseconds ?? 0
+            var message: MessageView = message
             // Each new subscription receives a retained will again.
             message.id = .absent
             guard let gate = session.connection?.retainedGate else { return body(message) }

@@ -128,7 +128,7 @@ final class RetainedGate {
             return body(stored)
         }
         let messages: SessionQueue = self.messages
-        messages.withBytes(of: messages.entry(position)) { record in
+        messages.withRecord(of: messages.entry(position)) { record in
             guard var update = MessageRecord.read(record), update.stamp < stored.stamp else { return body(stored) }
             // The held update is sent again later. This copy has no identity, so that the later send is not dropped as
             // a duplicate.

@@ -100,9 +100,9 @@ struct LoadedSession: Sendable {
     /// Adds a message. They must come in the order of their numbers.
     ///
     /// - Returns: false if it is malformed.
-    mutating func add(_ stored: Stored.Delivery, record: [UInt8]) -> Bool {
-        guard let entry = SessionQueue.Entry(stored) else { return false }
-        return record.withUnsafeBytes { record in
+    mutating func add(_ message: StoredMessage) -> Bool {
+        guard let entry = SessionQueue.Entry(message.delivery) else { return false }
+        return message.withRecord { record in
             guard MessageRecord.read(record) != nil else { return false }
             self.state.queue.restore(record, entry)
             return true

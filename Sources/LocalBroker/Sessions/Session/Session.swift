@@ -107,6 +107,8 @@ final class Session {
     /// `followsReplay` is set if the connection subscribes to topics of `--failover-replay`. `lastDelivered` is the
     /// last message of the current stream that the connection was given. Every access is a single load or store.
     @exclusivity(unchecked) var followsReplay: Bool = false
+    /// It is here only because it fits the padding.
+    var timerReach = TimerReach()
     @exclusivity(unchecked) var lastDelivered: MessageID = .absent
     /// The client's connection; nil while it is offline. Every access is a single load or store.
     @exclusivity(unchecked) var connection: Connection?
@@ -199,7 +201,6 @@ final class Session {
     /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
     var replaySerial: UInt64 = 0
     @OnDemand var occasional: Occasional
-    var timerReach = TimerReach()
 
     init(clientID: ClientID, slot: UInt32, location: SessionShardMap.Location, phase: Phase) {
         self.clientID = clientID

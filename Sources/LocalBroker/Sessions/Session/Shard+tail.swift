@@ -18,16 +18,17 @@ extension Shard {
     /// returns.
     private static let residentBytesMax: Int = 4 * 1024
 
-    /// Whether the next message for a stored session belongs to its tail.
+    /// Whether the next message for a stored session, which has about `size` bytes, belongs to its tail.
     @inline(never)
-    func continuesInTail(_ session: Session) -> Bool {
+    func continuesInTail(_ session: Session, size: Int) -> Bool {
         if let memory = BridgeQueue(session, shard: self)?.tailThreshold {
             return session.state.queue.continuesInTail(memory: memory)
         }
-        let memory: Int =
-            session.connection == nil
-            ? self.offlineQueueBytes
-            : min(self.shared.configuration.queueMemoryBytes * Self.connectedFactor, self.limits.queuedBytesMax)
+        guard session.connection != nil else {
+            let memory: Int = self.offlineQueueBytes
+            return size > memory || session.state.queue.continuesInTail(memory: memory)
+        }
+        let memory = min(self.shared.configuration.queueMemoryBytes * Self.connectedFactor, self.limits.queuedBytesMax)
         return session.state.queue.continuesInTail(memory: memory)
     }
 
@@ -73,7 +74,7 @@ extension Shard {
         _ subscriptionIdentifier: UInt32,
         _ share: UInt16
     ) {
-        let number = self.delivery.storedNumber(for: session)
+        let number = self.delivery.storedNumber(of: message, for: session)
         let record = self.delivery.storedRecord(of: message)
         var entry = SessionQueue.Entry(
             offset: 0,
@@ -110,8 +111,10 @@ extension Shard {
         let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
         let bytesMax: Int = bridge?.pageBytes ?? (session.connection == nil ? memory / 2 : memory * Self.pageFactor)
         let countMax = tail.messageCount(filling: bytesMax)
+        let payloads: StoredPayloads? = self.shared.storage?.payloads
         self.read(
-            TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax) { page in
+            TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax, payloads: payloads) {
+                page in
                 mailbox.post(
                     .command { shard in
                         // A page can be read before it is replicated. If a bridge forwarded a QoS 2 message then, the
@@ -161,7 +164,8 @@ extension Shard {
                 after: session.state.queue.tail.after,
                 countMax: min(1000, session.state.queue.tail.messageCount(filling: bytesMax)),
                 bytesMax: bytesMax,
-                includesPostponed: true
+                includesPostponed: true,
+                payloads: self.shared.storage?.payloads
             ) { page in
                 mailbox.post(
                     .command { shard in
@@ -193,7 +197,7 @@ extension Shard {
     }
 
     private func append(_ message: StoredMessage, to session: Session) {
-        let isRead = message.record.withUnsafeBytes { record in
+        let isRead = message.withRecord { record in
             guard MessageRecord.read(record) != nil, var entry = SessionQueue.Entry(message.delivery) else {
                 return false
             }
@@ -226,9 +230,9 @@ extension Shard {
         }
         messages.forEachWaiting { entry, record in
             var entry = entry
-            let number = self.nextMessage(behind: session.state.queue.lastMessage)
+            let number = self.number(record, behind: session.state.queue.lastMessage)
             session.state.queue.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
-            self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
+            self.store(entry, record: record, of: session)
         }
     }
 }

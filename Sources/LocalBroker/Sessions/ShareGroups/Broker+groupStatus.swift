@@ -88,7 +88,7 @@ private final class GroupCensus {
             }
             jobs[entry.share, default: GroupStatus()].queuedMessages += 1
             guard jobs[entry.share]?.queuedMessages == 1 else { continue }
-            queue.withBytes(of: entry) { jobs[entry.share]?.oldestAgeSeconds = self.age(of: $0, in: session) }
+            queue.withRecord(of: entry) { jobs[entry.share]?.oldestAgeSeconds = self.age(of: $0, in: session) }
         }
         for (share, status) in jobs { self.add(status, to: share, of: session) }
         if queue.tail.count > 0 {
@@ -112,7 +112,7 @@ private final class GroupCensus {
     }
 
     /// A job that an older release queued may have no time. It then counts as waiting since its member disconnected.
-    private func age(of record: UnsafeRawBufferPointer, in session: Session) -> Int {
+    private func age(of record: RecordView, in session: Session) -> Int {
         let now: UInt64 = self.shard.shared.wallClock()
         let since =
             MessageRecord.read(record).flatMap(PublicationTime.of) ?? (session.connection == nil ? session.since : now)
@@ -150,7 +150,7 @@ private final class GroupCensus {
             if tail.onlyShare == nil { jobs[share, default: GroupStatus()].queuedMessages += 1 }
             guard tail.dated.insert(share).inserted else { continue }
             // The pointer does not leave the closure.
-            jobs[share, default: GroupStatus()].oldestAgeSeconds = message.record.withUnsafeBytes {
+            jobs[share, default: GroupStatus()].oldestAgeSeconds = message.withRecord {
                 self.age(of: $0, in: tail.session)
             }
         }

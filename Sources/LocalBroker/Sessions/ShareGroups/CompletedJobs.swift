@@ -109,7 +109,7 @@ extension Shard {
         guard let index = session.state.queue.find(packetID) else { return }
         let entry: SessionQueue.Entry = session.state.queue.entries[index]
         guard entry.share != 0, entry.state == .awaitingReceived else { return }
-        session.state.queue.withBytes(of: entry) { record in
+        session.state.queue.withRecord(of: entry) { record in
             guard let job: MessageView = MessageRecord.read(record), job.id.isPresent else { return }
             self.shared.completedJobs.insert(MessageID(of: job, entry, shares: session.state.shares))
         }

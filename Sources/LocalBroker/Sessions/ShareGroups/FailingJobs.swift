@@ -99,7 +99,7 @@ extension Connection {
             entry.share != 0 && entry.state == .awaitingAck && !withheld.contains { $0.packetID == entry.packetID }
         }
         guard let oldest, let group: [UInt8] = session.state.shares.filter(oldest.share) else { return }
-        queue.withBytes(of: oldest) { record in
+        queue.withRecord(of: oldest) { record in
             guard let job: MessageView = MessageRecord.read(record) else { return }
             let due: NIODeadline = self.shard.shared.failingJobs.onFailure(
                 of: FailingJobs.key(of: job, group: group),
@@ -156,7 +156,7 @@ extension Connection {
         guard let index: CircularBuffer<SessionQueue.Entry>.Index = session.state.queue.find(packetID) else { return }
         let entry: SessionQueue.Entry = session.state.queue.entries[index]
         var copy = SessionQueue()
-        session.state.queue.withBytes(of: entry) { record in
+        session.state.queue.withRecord(of: entry) { record in
             guard let job: MessageView = MessageRecord.read(record) else { return }
             copy.append(
                 job,

@@ -28,7 +28,7 @@ struct JobPage {
         for entry in queue.entries.dropFirst(first) where entry.share == self.share && entry.isMovableJob {
             bytes += Int(entry.length)
             guard self.jobs.isEmpty || self.jobs.count < countMax && bytes <= bytesMax else { return }
-            queue.withBytes(of: entry) { self.jobs.append((entry, [UInt8]($0))) }
+            queue.withRecord(of: entry) { self.jobs.append((entry, $0.bytes)) }
         }
     }
 

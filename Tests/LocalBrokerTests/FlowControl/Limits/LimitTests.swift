@@ -361,7 +361,8 @@ struct MessageLimitTests {
                 try await good.expectMessage("t", payload, .atMostOnce)
             }
             try await broker.setMemory(level: MemoryGovernor.levelMax, refusesClients: true)
-            #expect(try await eventually { try await broker.largestBacklog() <= ShardLimits.floorBytes })
+            // The rest of the message that has been begun cannot be dropped.
+            #expect(try await eventually { try await broker.largestBacklog() <= payload.utf8.count })
             let dropped = await broker.statistics.droppedSlowConsumer
             #expect(dropped >= 40)
             for _ in 0..<20 {

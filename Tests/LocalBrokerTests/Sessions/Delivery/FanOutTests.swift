@@ -176,13 +176,15 @@ struct FanOutTests {
     func largest() {
         let payload = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 28, alignment: 1)
         defer { payload.deallocate() }
-        var records = ByteBuffer()
-        withMessage { message in
-            var message = message
-            message.payload = UnsafeRawBufferPointer(payload)
-            FanOut.append(message, size: MessageRecord.size(of: message), to: &records)
+        var fanOut = FanOut(origin: .init(shard: 0, connection: 0), receivers: [], identifiers: [], node: 0, number: 1)
+        withMessage {
+            let (topic, properties, payload) = ($0.topic, $0.properties, UnsafeRawBufferPointer(payload))
+            fanOut.append(
+                MessageView(topic: topic, properties: properties, payload: payload, qos: .atLeastOnce, retain: false),
+                work: 0
+            )
         }
-        #expect(records.withUnsafeReadableBytes { FanOut.messages(in: $0).map(\.payload.count) } == [1 << 28])
+        fanOut.withMessages { #expect($0.map(\.payload.count) == [1 << 28]) }
     }
 
     @Test("a publisher is subject to backpressure while the fan-out queue is full")
@@ -190,7 +192,8 @@ struct FanOutTests {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             var clients: [TestClient] = []
             for index in 0...Delivery.receiversAtOnceMin {
-                let client = try await broker.connect("s\(index)")
+                // The clients are spared the larger messages.
+                let client = try await broker.connect("s\(index)") { $0.maximumPacketSize = 200_000 }
                 try await client.subscribe("many", .atMostOnce)
                 clients.append(client)
             }
@@ -201,10 +204,10 @@ struct FanOutTests {
                 let publisher = try #require(shard.value.sessions[ClientID(text: "p")]?.connection)
                 Self.publish(shard.value, "many", publisher, size: 100_000)
                 #expect(!publisher.isStalled && shard.value.delivery.fanOuts.count == 1)
-                Self.publish(shard.value, "many", publisher, size: 100_000)
+                Self.publish(shard.value, "many", publisher, size: 4 << 20)
                 #expect(publisher.isStalled && shard.value.delivery.isFull)
                 // The broker's own messages cannot be subject to backpressure, so the queue is delivered at once.
-                Self.publish(shard.value, "many", nil, size: 400_000)
+                Self.publish(shard.value, "many", nil, size: 12 << 20)
                 #expect(shard.value.delivery.fanOuts.isEmpty && shard.value.delivery.fanOutWork == 0)
             }.get()
             for client in clients { #expect(try await client.nextMessage().payload.readableBytes == 100_000) }

@@ -33,7 +33,7 @@ struct JobQueueTests {
             expected.removeAll(where: removed.contains)
             var topics: [String] = []
             log.forEachUnfinished {
-                topics.append(String(decoding: MessageRecord.read($1)?.topic ?? $1, as: UTF8.self))
+                topics.append(String(decoding: MessageRecord.read($1)?.topic ?? $1.head, as: UTF8.self))
             }
             #expect(keys.isEmpty && topics == expected.map { "t\($0)" })
             #expect(log.waitingCount + log.unfinishedCount == expected.count)

@@ -92,7 +92,7 @@ struct SentAtOnceTests {
             let found = try await broker.connection(of: "c") { $0.session?.state.queue }
             let log = try #require(found ?? nil)
             #expect(log.unfinishedCount == 1 && log.byteCount > 10_000)
-            #expect((log.reservedBytes > 10_000) == isHeld)
+            #expect((log.records.count > 10_000) == isHeld)
         }
     }
 }

@@ -13,6 +13,7 @@ package struct PagingSettings: Hashable, Sendable {
     package var releaseBytesMin: Int = (64 << 20) + 1
     package var firstPageBytes: Int = 8 << 10
     package var pageBytesMin: Int = 2 << 10
+    /// `PayloadLoans` relies on this size, and on `PagePuller.pullsPerSourceMax`.
     package var pageBytesMax: Int = 512 << 10
 
     package init() {}
