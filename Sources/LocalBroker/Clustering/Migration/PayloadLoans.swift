@@ -6,7 +6,7 @@ import Synchronization
 /// A page carries a random *token* in place of such a payload. The source keeps the payload alive for as long as the
 /// page can be outstanding. If it has given up by then, the token is unknown, and the destination rejects the page.
 struct PayloadLoans {
-    /// A page with a token looks empty to `PageWindow`, so only payloads that nearly fill the largest page are lent.
+    /// A page with a token looks empty to `PageWindow`, so only payloads of half the largest page or more are lent.
     static let bytesMin: Int = 256 << 10
     /// Twice the number of pages that `PagePuller` leaves outstanding, as a page has at most two such payloads.
     private static let heldMax: Int = 8

@@ -17,7 +17,10 @@ import Synchronization
 ///
 /// A `MessageView` carries the payload's owner along with its pointers. A queue then keeps only the record's head
 /// (`RecordBuffer`), and a connection only the packet's header (`SendParts`). Deliveries that share a payload also share
-/// their row in storage (`RecentRecords`).
+/// their row in storage where they can (`RecentRecords`).
+///
+/// The compiler cannot check `Sendable` because of the pointer `bytes`. All properties are constants, and nothing
+/// writes through the pointer.
 final class SharedPayload: @unchecked Sendable {
     /// Payloads of this size are always shared. A copy of a smaller one costs less than the connection that needs it.
     static let bytesMin: Int = 4096
@@ -32,7 +35,7 @@ final class SharedPayload: @unchecked Sendable {
 
     private let storage: [UInt8]
     /// Points into `storage`. An array's heap buffer stays in place, and unchanged, for as long as a constant refers to
-    /// it. That also makes the class safe to send.
+    /// it.
     let bytes: UnsafeRawBufferPointer
     /// Whether the bytes are part of a retained message, and so take no memory of their own.
     let isBorrowed: Bool
