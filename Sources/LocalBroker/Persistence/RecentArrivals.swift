@@ -84,7 +84,7 @@ struct RecentArrivals: Sendable {
     ) -> UInt64 {
         self.wasUsed = true
         let whole: MessageView? = MessageRecord.read(record)
-        let message: MessageView? = whole?.split()?.rest ?? whole
+        let message: MessageView? = record.payload.map { whole?.excluding($0) } ?? whole
         let payload: Digest? = record.payload.map { self.digest(of: $0) }
         let (digest, expiry) = (Digest(record.head, message, payload: payload), message?.expiry ?? 0)
         if let known = self.numbers[digest], known.number > last,

@@ -89,9 +89,9 @@ def peak_bytes(node):
     return int(pathlib.Path(f"/proc/{node.process.pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024
 
 
-def unsent_bytes(node):
+def unsent_bytes(node, scheme):
     rows = [line.split() for line in pathlib.Path(f"/proc/{node.process.pid}/net/tcp").read_text().splitlines()[1:]]
-    return sum(int(row[4].split(":")[0], 16) for row in rows if int(row[1].split(":")[1], 16) == node.ports["mqtt"])
+    return sum(int(row[4].split(":")[0], 16) for row in rows if int(row[1].split(":")[1], 16) == node.ports[scheme])
 
 
 def expect_image(device, qos):
@@ -111,7 +111,7 @@ def expect_image(device, qos):
 def leave(node, devices):
     for device in devices:
         device.send(packet(DISCONNECT))
-    until(lambda: status(node)["broker"]["clients_disconnected"] == DEVICES, "the devices are offline")
+    until(lambda: status(node)["broker"]["clients_disconnected"] == len(devices), "the devices are offline")
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_connected_devices_that_read_late_share_one_image(site, scheme, qos):
     site.publish(node, max(1, qos))
     expect_image(devices.pop(), qos)
     until(lambda: status(node)["broker"]["publishes_sent"] >= DEVICES, "the node has begun to send to all devices")
-    until(lambda: unsent_bytes(node) < DEVICES * UNSENT_BYTES_MAX, "the kernel holds little for each device")
+    until(lambda: unsent_bytes(node, scheme) < DEVICES * UNSENT_BYTES_MAX, "the kernel holds little for each device")
     for device in devices:
         expect_image(device, qos)
     assert peak_bytes(node) < HOST_BYTES // 2
@@ -161,6 +161,37 @@ def test_devices_share_large_properties(site):
     updater.send(message)
     assert updater.packet()[0] == PUBACK
     assert all(device.packet()[1].endswith(properties + b"end") for device in devices)
+    assert peak_bytes(node) < HOST_BYTES // 2
+
+
+@pytest.mark.parametrize("state", ["connected", full_only("offline"), full_only("retained")])
+def test_devices_share_a_long_topic(site, state):
+    node = site.start()
+    topic, count = "firmware/" + "t" * 65_000, 600
+    updater = site.connect(node, "updater", flags=2)
+    messages = [publish(f"{topic}{number}", b"on", 1, retain=state == "retained", version=4) for number in range(4)]
+
+    def send():
+        for message in messages:
+            updater.send(message)
+            assert updater.packet()[0] == PUBACK
+
+    if state == "retained":
+        send()
+    devices = [site.connect(node, f"device{number}") for number in range(count)]
+    for device in devices:
+        device.send(subscribe("firmware/#", options=1, version=4))
+    assert all(device.packet()[0] == SUBACK for device in devices)
+    if state == "offline":
+        leave(node, devices)
+    if state != "retained":
+        send()
+    if state == "offline":
+        devices = [site.connect(node, f"device{number}") for number in range(count)]
+    for device in devices:
+        for number in range(len(messages)):
+            body = device.packet()[1]
+            assert body[:-4] == text(f"{topic}{number}") and body.endswith(b"on")
     assert peak_bytes(node) < HOST_BYTES // 2
 
 

@@ -110,7 +110,7 @@ extension Connection {
         let copy: SharedPayload? = message.sharePayload(among: 1)
         let payload: SharedPayload? = copy.map { .equal(to: $0.bytes) }
         defer { withExtendedLifetime((copy, payload)) {} }
-        if let payload { message.setPayload(payload, propertiesCount: message.properties.count) }
+        if let payload { message.setBody(payload) }
         receiver.withIdentifiers(message) { message, identifier in
             guard receiver.qos != .atMostOnce || session.state.queue.hasUnsent || !isPaced else {
                 return self.paced { self.send(message, retain: receiver.retain, subscriptionIdentifier: identifier) }

@@ -30,7 +30,7 @@ package enum MessageRecord {
     /// The number of bytes that `append` will write.
     @inline(__always)
     package static func size(of message: MessageView, keepsOrigin: Bool = false) -> Int {
-        var size = 1 + 2 + message.topic.count + message.payload.count
+        var size = 1 + 2 + Self.bodySize(of: message)
         if message.stamp != 0 { size += 8 }
         if message.expiry != 0 { size += 8 }
         if message.groups.count > 0 {
@@ -38,10 +38,19 @@ package enum MessageRecord {
         }
         let originSize: Int = Self.originSize(of: message, keepsOrigin)
         if originSize > 0 { size += Self.integerSize(originSize) + originSize }
-        if message.properties.count > 0 {
-            size += Self.integerSize(message.properties.count) + message.properties.count
-        }
         return size
+    }
+
+    /// The size of the record's *body*, which is everything after the topic length.
+    @inline(__always)
+    static func bodySize(of message: MessageView) -> Int {
+        message.bodyCount + (message.properties.count > 0 ? Self.integerSize(message.properties.count) : 0)
+    }
+
+    /// The body of a record, given the message that was read from it.
+    static func body(of record: UnsafeRawBufferPointer, _ message: MessageView) -> UnsafeRawBufferPointer {
+        guard let start = record.baseAddress, let topic = message.topic.baseAddress else { return record }
+        return UnsafeRawBufferPointer(rebasing: record[(topic - start)...])
     }
 
     @inline(__always)
@@ -71,15 +80,13 @@ package enum MessageRecord {
         to buffer: inout ByteBuffer,
         keepsOrigin: Bool = false
     ) -> SharedPayload? {
-        guard let (rest, shared) = message.split() else { return nil }
+        guard let owner: SharedPayload = message.sharedPayload else { return nil }
+        let shared: SharedPayload = message.hasSharedBody ? owner : owner.suffix(message.payload.count)
         let start: Int = buffer.writerIndex
-        Self.append(rest, qos: qos, to: &buffer, keepsOrigin: keepsOrigin)
-        if rest.properties.count < message.properties.count, let flags: UInt8 = buffer.getInteger(at: start) {
-            buffer.setInteger(flags | Self.propertiesFlag, at: start)
-            buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 4) {
-                Self.writeInteger(message.properties.count, to: $0)
-            }
-        }
+        Self.append(message.excluding(shared), qos: qos, to: &buffer, keepsOrigin: keepsOrigin)
+        guard message.hasSharedBody, let flags: UInt8 = buffer.getInteger(at: start) else { return shared }
+        if !message.properties.isEmpty { buffer.setInteger(flags | Self.propertiesFlag, at: start) }
+        buffer.setInteger(UInt16(message.topic.count), at: buffer.writerIndex - 2)
         return shared
     }
 
@@ -139,7 +146,12 @@ package enum MessageRecord {
             toByteOffset: at,
             as: UInt16.self
         )
-        at += 2
+        Self.writeBody(of: message, to: target, at: at + 2)
+    }
+
+    @inline(__always)
+    static func writeBody(of message: MessageView, to target: UnsafeMutableRawBufferPointer, at start: Int) {
+        var at: Int = start
         Self.copy(message.topic, to: target, at: &at)
         if message.properties.count > 0 { Self.copyWithLength(message.properties, to: target, at: &at) }
         Self.copy(message.payload, to: target, at: &at)
@@ -170,7 +182,8 @@ package enum MessageRecord {
 
     /// Reads a record that consists of `bytes` and, if there are any, the shared bytes.
     @inline(__always)
-    static func read(head bytes: UnsafeRawBufferPointer, shared: SharedPayload?) -> MessageView? {
+    static func read(head: UnsafeRawBufferPointer, shared: SharedPayload?) -> MessageView? {
+        var bytes: UnsafeRawBufferPointer = head
         guard bytes.count >= 3 else { return nil }
         let flags = bytes[0]
         guard let qos = QoS(rawValue: flags & 0x03) else { return nil }
@@ -200,19 +213,15 @@ package enum MessageRecord {
         guard bytes.count >= at + 2 else { return nil }
         let topicCount = Int(UInt16(bigEndian: bytes.loadUnaligned(fromByteOffset: at, as: UInt16.self)))
         at += 2
+        let hasSharedBody: Bool = shared != nil && at == bytes.count
+        if let shared, hasSharedBody { (bytes, at) = (shared.bytes, 0) }
         guard topicCount > 0, bytes.count >= at + topicCount else { return nil }
         let topic = UnsafeRawBufferPointer(rebasing: bytes[at..<(at + topicCount)])
         at += topicCount
         var properties = UnsafeRawBufferPointer(start: nil, count: 0)
-        var sharedPropertiesCount: Int = 0
         if flags & Self.propertiesFlag != 0 {
-            if let shared, let (count, size) = Self.readInteger(bytes, at: at), at + size == bytes.count {
-                guard count <= shared.count else { return nil }
-                (sharedPropertiesCount, at) = (count, bytes.count)
-            } else {
-                guard let part = Self.readWithLength(bytes, at: &at) else { return nil }
-                properties = part
-            }
+            guard let part = Self.readWithLength(bytes, at: &at) else { return nil }
+            properties = part
         }
         var message = MessageView(
             topic: topic,
@@ -226,9 +235,11 @@ package enum MessageRecord {
         message.groups = groups
         if origin.count >= MessageID.size { message.id = MessageID.take(from: &origin) }
         message.origin = origin
-        if let shared {
+        if let shared, hasSharedBody {
+            message.setBody(shared)
+        } else if let shared {
             guard at == bytes.count else { return nil }
-            message.setPayload(shared, propertiesCount: sharedPropertiesCount)
+            message.setPayload(shared)
         }
         return message
     }

@@ -48,37 +48,42 @@ package struct MessageView {
     @inline(__always)
     var sharedPayload: SharedPayload? { self.owner?.takeUnretainedValue() }
 
-    /// The size of the properties and the payload, which together can become a `SharedPayload`.
+    /// The size of the topic, the properties and the payload, which together can become a `SharedPayload`.
     @inline(__always)
-    var bodyCount: Int { self.properties.count &+ self.payload.count }
+    var bodyCount: Int { self.topic.count &+ self.properties.count &+ self.payload.count }
 
-    /// Divides the message into a view without the shared bytes, and those bytes. Properties that were changed for a
-    /// receiver stay in the view.
-    ///
-    /// - Parameter hasProperties: false to keep the properties out of the shared bytes in any case.
-    func split(hasProperties: Bool = true) -> (rest: MessageView, shared: SharedPayload)? {
-        guard let owner: SharedPayload = self.sharedPayload else { return nil }
+    /// Whether the topic, the properties and the payload are exactly those of the `SharedPayload`.
+    var hasSharedBody: Bool {
+        guard let owner: SharedPayload = self.sharedPayload else { return false }
+        return owner.count == MessageRecord.bodySize(of: self) && owner.contains(self.topic)
+            && (self.properties.isEmpty || owner.contains(self.properties))
+    }
+
+    /// The view without the parts that `shared` holds, and without an owner.
+    func excluding(_ shared: SharedPayload) -> MessageView {
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)
         var rest: MessageView = self
         (rest.payload, rest.owner) = (empty, nil)
-        guard hasProperties, self.properties.baseAddress == owner.bytes.baseAddress, self.bodyCount == owner.count
-        else {
-            return (rest, owner.suffix(self.payload.count))
-        }
-        rest.properties = empty
-        return (rest, owner)
+        if shared.contains(self.topic) { rest.topic = empty }
+        if shared.contains(self.properties) { rest.properties = empty }
+        return rest
     }
 
-    /// Points the view at shared bytes, which the caller must keep alive for as long as the view is used.
-    ///
-    /// - Parameter propertiesCount: how many of the bytes are properties. If none are, the view keeps its own.
-    mutating func setPayload(_ shared: SharedPayload, propertiesCount: Int = 0) {
-        if propertiesCount > 0 { self.properties = UnsafeRawBufferPointer(rebasing: shared.bytes[..<propertiesCount]) }
-        self.payload = UnsafeRawBufferPointer(rebasing: shared.bytes[propertiesCount...])
+    /// Points the view at a copy of its payload, which the caller must keep alive for as long as the view is used.
+    mutating func setPayload(_ shared: SharedPayload) {
+        (self.payload, self.owner) = (shared.bytes, Unmanaged.passUnretained(shared))
+    }
+
+    /// Like `setPayload`, for a copy of the whole body.
+    mutating func setBody(_ shared: SharedPayload) {
+        let payloadStart: Int = shared.count - self.payload.count
+        self.topic = UnsafeRawBufferPointer(rebasing: shared.bytes.prefix(self.topic.count))
+        self.properties = UnsafeRawBufferPointer(rebasing: shared.bytes[..<payloadStart].suffix(self.properties.count))
+        self.payload = UnsafeRawBufferPointer(rebasing: shared.bytes[payloadStart...])
         self.owner = Unmanaged.passUnretained(shared)
     }
 
-    /// Copies the payload into a `SharedPayload` if that saves memory, and the payload is not shared yet.
+    /// Copies the body into a `SharedPayload` if that saves memory, and the payload is not shared yet.
     ///
     /// - Returns: the new payload, which the caller must keep alive for as long as the view is used.
     @inline(__always)
@@ -87,7 +92,7 @@ package struct MessageView {
             return nil
         }
         let payload: SharedPayload = SharedPayload(copying: self)
-        self.setPayload(payload, propertiesCount: self.properties.count)
+        self.setBody(payload)
         return payload
     }
 

@@ -41,7 +41,7 @@ struct RecordView {
         guard record.count > SharedPayload.bytesMin, let message: MessageView = MessageRecord.read(record),
             message.bodyCount >= SharedPayload.bytesMin
         else { return body(RecordView(record)) }
-        let payload: SharedPayload = .equal(to: UnsafeRawBufferPointer(rebasing: record.suffix(message.bodyCount)))
+        let payload: SharedPayload = .equal(to: MessageRecord.body(of: record, message))
         defer { withExtendedLifetime(payload) {} }
         return body(RecordView(UnsafeRawBufferPointer(rebasing: record.dropLast(payload.count)), payload: payload))
     }

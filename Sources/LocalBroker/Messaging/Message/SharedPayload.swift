@@ -1,8 +1,8 @@
 import Synchronization
 
 /// A payload that is held once, however many queues and connections refer to it. It is immutable, and is freed with its
-/// last reference. It includes the message's MQTT 5 properties, which can be just as large, and which directly precede
-/// the payload in records and in packets.
+/// last reference. It is the *body* of a `MessageRecord`: the payload with the topic and the MQTT 5 properties, which
+/// can be large too. A receiver whose topic or properties differ shares only the payload itself (`suffix`).
 ///
 /// A small payload is cheaper to copy than to share, so it stays inside its record. A large one is shared from the
 /// place where it begins to have several holders:
@@ -47,16 +47,24 @@ final class SharedPayload: @unchecked Sendable {
     }
 
     convenience init(copying message: MessageView) {
-        var storage: [UInt8] = []
-        storage.reserveCapacity(message.bodyCount)
-        storage.append(contentsOf: message.properties)
-        storage.append(contentsOf: message.payload)
-        self.init(last: storage.count, of: storage)
+        let size: Int = MessageRecord.bodySize(of: message)
+        // `writeBody` initializes exactly `size` bytes.
+        let storage: [UInt8] = [UInt8](unsafeUninitializedCapacity: size) { target, count in
+            MessageRecord.writeBody(of: message, to: UnsafeMutableRawBufferPointer(target), at: 0)
+            count = size
+        }
+        self.init(last: size, of: storage)
     }
 
     var count: Int { self.bytes.count }
     /// An address that identifies the bytes, and that a `suffix` has too.
     var end: UnsafeRawPointer? { self.bytes.baseAddress.map { $0 + self.count } }
+
+    /// Whether a part of a message points into these bytes.
+    func contains(_ part: UnsafeRawBufferPointer) -> Bool {
+        guard let start = self.bytes.baseAddress, let other = part.baseAddress else { return false }
+        return other >= start && other + part.count <= start + self.count
+    }
 
     /// The last bytes, without a copy.
     func suffix(_ count: Int) -> SharedPayload {

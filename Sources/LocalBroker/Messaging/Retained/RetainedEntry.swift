@@ -131,9 +131,10 @@ package final class RetainedEntry: Sendable {
             }
             message.expiry = self.expiryMilliseconds ?? 0
             guard message.bodyCount >= SharedPayload.bytesMin else { return body(message) }
-            let payload: SharedPayload = SharedPayload(last: message.bodyCount, of: self.storage, isBorrowed: true)
+            let size: Int = MessageRecord.body(of: record, message).count
+            let payload: SharedPayload = SharedPayload(last: size, of: self.storage, isBorrowed: true)
             defer { withExtendedLifetime(payload) {} }
-            message.setPayload(payload, propertiesCount: message.properties.count)
+            message.setBody(payload)
             return body(message)
         }
     }

@@ -14,6 +14,7 @@ extension Connection {
     /// TLS, a piece fits the buffer that the handler keeps anyway.
     private static let sharedPieceBytes: Int = 2048
     private static let sharedPipelinePieceBytes: Int = 16_000
+    private static let pollMillisecondsMax: UInt16 = 500
 
     /// How long messages for the web console are collected before they are written. A write per message would slow down
     /// other clients, and the delay is not noticeable.
@@ -96,10 +97,27 @@ extension Connection {
         while let parts: SendParts = self.outbound.parts, self.isWritable, self.progress.bytes - start < bytesMax {
             let isDirect: Bool = self.descriptor >= 0
             if isDirect, self.writeDirectly(parts, context) { continue }
+            if !isDirect, isLimited, bytesMax != .max, self.waitsForSocket(context) { return }
             let piece = parts.takePiece(bytesMax: isDirect ? Self.sharedPieceBytes : Self.sharedPipelinePieceBytes)
             self.outbound.releaseEmptyParts()
             self.write(piece: piece, context)
         }
+    }
+
+    /// Applies the limit on unsent bytes to a socket that NIO writes to. The kernel would let such writes fill a segment
+    /// of 64 KiB beyond the limit, and NIO waits for a socket only after it has refused bytes, so the socket is polled.
+    private func waitsForSocket(_ context: ChannelHandlerContext) -> Bool {
+        let pause: UInt16 = self.outbound.pollMilliseconds
+        guard let socket: CInt = Self.descriptor(of: context), !DirectSocket.isWritable(socket) else {
+            self.outbound.pollMilliseconds = max(1, pause / 4)
+            return false
+        }
+        (self.outbound.awaitsSocket, self.outbound.pollMilliseconds) = (true, min(pause * 2, Self.pollMillisecondsMax))
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(Int64(pause))) { [weak self] in
+            self?.outbound.awaitsSocket = false
+            self?.onWritable()
+        }
+        return true
     }
 
     /// - Returns: false if bytes are left that the socket has no room for.

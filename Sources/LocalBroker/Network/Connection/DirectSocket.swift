@@ -36,8 +36,13 @@ enum DirectSocket {
     }
 
     /// Whether a read would return data, an error or the end of the stream.
-    static func isReadable(_ descriptor: CInt) -> Bool {
-        var request = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+    static func isReadable(_ descriptor: CInt) -> Bool { Self.isReady(descriptor, for: POLLIN) }
+
+    /// Whether the socket is below its limit on unsent bytes, or has failed.
+    static func isWritable(_ descriptor: CInt) -> Bool { Self.isReady(descriptor, for: POLLOUT) }
+
+    private static func isReady(_ descriptor: CInt, for event: CInt) -> Bool {
+        var request = pollfd(fd: descriptor, events: Int16(event), revents: 0)
         return poll(&request, 1, 0) > 0
     }
 

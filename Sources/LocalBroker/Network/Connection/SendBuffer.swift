@@ -20,8 +20,11 @@ struct SendBuffer {
     var isChannelWritable: Bool = true
     /// Whether the socket has the limit `DirectSocket.sharedUnsentBytesMax`.
     var hasLowUnsentLimit: Bool = false
+    /// Whether a socket behind TLS or WebSocket has reached that limit, and how often it is polled then.
+    var awaitsSocket: Bool = false
+    var pollMilliseconds: UInt16 = 1
 
-    var isWritable: Bool { self.pieceCount == 0 && self.isChannelWritable }
+    var isWritable: Bool { self.pieceCount == 0 && self.isChannelWritable && !self.awaitsSocket }
     @inline(__always)
     var count: Int { self.bytes.readableBytes &+ (self.parts?.count ?? 0) }
     /// How many bytes at the beginning belong to a packet that was sent in part.
@@ -42,7 +45,7 @@ struct SendBuffer {
     /// - Returns: false if the message has no `SharedPayload`, and must be copied instead.
     @inline(never)
     mutating func appendShared(_ message: MessageView, _ header: PublishHeader) -> Bool {
-        guard let (rest, payload) = message.split(hasProperties: header.version == .v5) else { return false }
+        guard let owner: SharedPayload = message.sharedPayload else { return false }
         let parts: SendParts = self.parts ?? SendParts()
         self.parts = parts
         let packets: ByteBuffer = self.take()
@@ -52,17 +55,7 @@ struct SendBuffer {
             parts.append(packets: isSparse ? ByteBuffer(bytes: packets.readableBytesView) : packets, head: self.head)
         }
         self.onFullyWritten()
-        var start: ByteBuffer = ByteBuffer()
-        header.encode(
-            topic: message.topic,
-            properties: rest.properties,
-            payload: rest.payload,
-            followedBy: (properties: message.properties.count - rest.properties.count, payload: message.payload.count),
-            into: &start
-        )
-        // A message that sets a topic alias must arrive, because later ones may use the alias.
-        let isDispensable: Bool = header.qos == .atMostOnce && (header.topicAlias == 0 || message.topic.isEmpty)
-        parts.append(header: start, payload: payload, isDispensable: isDispensable)
+        parts.append(message, header, owner: owner)
         return true
     }
 

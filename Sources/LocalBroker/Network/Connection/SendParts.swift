@@ -11,6 +11,10 @@ final class SendParts {
         var bytes: ByteBuffer
         var payload: SharedPayload?
         var sentPayloadBytes: Int = 0
+        /// The unsent part of a long topic, which belongs after `bytesBeforeTopic` of `bytes`. It points into the
+        /// storage that `payload` keeps alive.
+        var topic: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
+        var bytesBeforeTopic: Int = 0
         /// How many bytes at the beginning belong to a packet that was sent in part.
         var head: Int = 0
         /// Whether the PUBLISH may be dropped before it is begun.
@@ -21,21 +25,26 @@ final class SendParts {
             self.payload.map { UnsafeRawBufferPointer(rebasing: $0.bytes[self.sentPayloadBytes...]) }
                 ?? UnsafeRawBufferPointer(start: nil, count: 0)
         }
-        var count: Int { self.bytes.readableBytes + self.unsentPayload.count }
+        var count: Int { self.bytes.readableBytes + self.topic.count + self.unsentPayload.count }
 
         mutating func removeFirst(_ count: Int) {
             self.head =
                 self.payload == nil
                 ? PacketShedding.packetStart(in: self.bytes, head: self.head, atOrAfter: count) - count
                 : self.count - count
-            let inline: Int = min(count, self.bytes.readableBytes)
+            let ofTopic: Int = min(max(0, count - self.bytesBeforeTopic), self.topic.count)
+            let inline: Int = min(count - ofTopic, self.bytes.readableBytes)
+            self.bytesBeforeTopic = max(0, self.bytesBeforeTopic - count)
+            self.topic = UnsafeRawBufferPointer(rebasing: self.topic[ofTopic...])
             self.bytes.moveReaderIndex(forwardBy: inline)
-            self.sentPayloadBytes += count - inline
+            self.sentPayloadBytes += count - ofTopic - inline
         }
     }
 
     /// The most parts in one write.
     private static let gatheredMax: Int = 32
+    /// A shorter topic is copied into the header.
+    private static let sharedTopicBytesMin: Int = 256
 
     private var parts: CircularBuffer<Part> = CircularBuffer(initialCapacity: 2)
     /// The number of unsent bytes.
@@ -50,9 +59,33 @@ final class SendParts {
         self.count += packets.readableBytes
     }
 
-    func append(header: ByteBuffer, payload: SharedPayload, isDispensable: Bool) {
-        self.parts.append(Part(bytes: header, payload: payload, isDispensable: isDispensable))
-        self.count += header.readableBytes + payload.count
+    /// Appends a PUBLISH that refers to those parts of the message that `owner` holds.
+    func append(_ message: MessageView, _ header: PublishHeader, owner: SharedPayload) {
+        let sharesProperties: Bool =
+            header.version == .v5 && owner.contains(message.properties)
+            && message.properties.baseAddress?.advanced(by: message.properties.count) == message.payload.baseAddress
+        let sharedProperties: Int = sharesProperties ? message.properties.count : 0
+        var part: Part = Part(bytes: ByteBuffer(), payload: owner.suffix(sharedProperties + message.payload.count))
+        header.encode(
+            topic: message.topic,
+            properties: UnsafeRawBufferPointer(rebasing: message.properties[sharedProperties...]),
+            payload: UnsafeRawBufferPointer(start: nil, count: 0),
+            followedBy: (properties: sharedProperties, payload: message.payload.count),
+            into: &part.bytes
+        )
+        // The topic follows the first byte, the remaining length and its own length.
+        if message.topic.count >= Self.sharedTopicBytesMin, owner.contains(message.topic),
+            let length = part.bytes.withUnsafeReadableBytes({ MessageRecord.readInteger($0, at: 1) })
+        {
+            let packet: ByteBufferView = part.bytes.readableBytesView
+            (part.topic, part.bytesBeforeTopic) = (message.topic, 1 + length.size + 2)
+            part.bytes = ByteBuffer(bytes: packet.prefix(part.bytesBeforeTopic))
+            part.bytes.writeBytes(packet.dropFirst(part.bytesBeforeTopic + message.topic.count))
+        }
+        // A message that sets a topic alias must arrive, because later ones may use the alias.
+        part.isDispensable = header.qos == .atMostOnce && (header.topicAlias == 0 || message.topic.isEmpty)
+        self.parts.append(part)
+        self.count += part.count
     }
 
     /// Calls `body` with the next bytes. The pointers are valid only during the call.
@@ -63,7 +96,9 @@ final class SendParts {
             guard remaining > 0, index < min(self.parts.count, Self.gatheredMax) else { return body(pieces) }
             let part: Part = self.parts[offset: index]
             return part.bytes.withUnsafeReadableBytes { bytes in
-                for piece in [bytes, part.unsentPayload] where remaining > 0 && !piece.isEmpty {
+                let before = UnsafeRawBufferPointer(rebasing: bytes[..<part.bytesBeforeTopic])
+                let after = UnsafeRawBufferPointer(rebasing: bytes[part.bytesBeforeTopic...])
+                for piece in [before, part.topic, after, part.unsentPayload] where remaining > 0 && !piece.isEmpty {
                     pieces.append(UnsafeRawBufferPointer(rebasing: piece.prefix(remaining)))
                     remaining -= min(remaining, piece.count)
                 }

@@ -30,9 +30,9 @@ struct SharedPayloadTests {
     private static func append(_ text: String, isShared: Bool, number: UInt64, to queue: inout SessionQueue) -> Watch? {
         withMessage(payload: text) { message in
             var message = message
-            let payload = isShared ? makePayload(text) : nil
+            let payload = isShared ? SharedPayload(copying: message) : nil
             defer { withExtendedLifetime(payload) {} }
-            if let payload { message.setPayload(payload) }
+            if let payload { message.setBody(payload) }
             queue.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0, storedAs: number)
             return payload.map(Watch.init)
         }
@@ -201,7 +201,9 @@ struct SharedPayloadTests {
             let text = "\(number)" + String(repeating: "x", count: .random(in: 0..<500, using: &random))
             let qos: QoS = Bool.random(using: &random) ? .atMostOnce : .atLeastOnce
             let header = PublishHeader(version: .v5, qos: qos, packetID: 1)
-            withMessage(payload: text) { message in
+            let topic = "t" + String(repeating: "/a", count: .random(in: 0..<300, using: &random))
+            let properties: [UInt8] = number % 2 == 0 ? [] : [0x01, 0x01]
+            withMessage(topic: topic, payload: text, properties: properties) { message in
                 var packet = ByteBuffer()
                 header.encode(message, into: &packet)
                 expected.append((packet, qos))
@@ -210,11 +212,11 @@ struct SharedPayloadTests {
                         $0.writeImmutableBuffer(packet)
                     }
                 }
-                let payload = makePayload(text)
+                let payload = number % 9 == 0 ? makePayload(text) : SharedPayload(copying: message)
                 defer { withExtendedLifetime(payload) {} }
                 watches.append(Watch(payload))
                 var message = message
-                message.setPayload(payload)
+                if number % 9 == 0 { message.setPayload(payload) } else { message.setBody(payload) }
                 #expect(buffer.appendShared(message, header) == true)
             }
             drain(.random(in: 1..<300, using: &random))
