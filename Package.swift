@@ -138,9 +138,16 @@ let package = Package(
         ),
         .systemLibrary(
             name: "CZstd",
-            path: "Sources/Cluster/CZstd",
+            path: "Sources/Support/CZstd",
             pkgConfig: "libzstd",
             providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]
+        ),
+        // Separate from Support, so that the products LocalBroker and Client do not need zstd.
+        .target(
+            name: "DunlinCompression",
+            dependencies: ["CZstd", nioCore],
+            path: "Sources/Support/Compression",
+            swiftSettings: settings
         ),
         .target(
             name: "DunlinClusterCore",
@@ -151,8 +158,8 @@ let package = Package(
         .target(
             name: "Cluster",
             dependencies: [
-                "DunlinClusterCore", "LocalBroker", "Protocol", "Gossip", "Support", "CZstd", nioCore, nioPosix, nioSSL,
-                dequeModule, logging,
+                "DunlinClusterCore", "LocalBroker", "Protocol", "Gossip", "Support", "CZstd", "DunlinCompression",
+                nioCore, nioPosix, nioSSL, dequeModule, logging,
             ],
             path: "Sources/Cluster/Runtime",
             swiftSettings: settings
@@ -166,8 +173,8 @@ let package = Package(
         .target(
             name: "DunlinBridge",
             dependencies: [
-                "DunlinBridgeCore", "DunlinClient", "DunlinFiles", "LocalBroker", "Protocol", "Support", nioCore,
-                nioPosix, nioSSL, logging,
+                "DunlinBridgeCore", "DunlinClient", "DunlinCompression", "DunlinFiles", "LocalBroker", "Protocol",
+                "Support", nioCore, nioPosix, nioSSL, logging,
             ],
             path: "Sources/Bridge/Runtime",
             swiftSettings: settings
@@ -308,8 +315,8 @@ let package = Package(
         .testTarget(
             name: "BridgeTests",
             dependencies: [
-                "TestSupport", "DunlinBridge", "DunlinBridgeCore", "DunlinClient", "LocalBroker", "Protocol", nioCore,
-                nioPosix, nioEmbedded, logging,
+                "TestSupport", "DunlinBridge", "DunlinBridgeCore", "DunlinClient", "DunlinCompression", "LocalBroker",
+                "Protocol", nioCore, nioPosix, nioEmbedded, logging,
             ],
             swiftSettings: testSettings
         ),

@@ -280,6 +280,14 @@
 #uplink-in: [commands/#]
 #uplink-prefix: site7/
 
+# The delay that the uplink may add to save bytes, and topics to send without it.
+#uplink-batch-time: 0
+#uplink-urgent: [alarms/#]
+
+# The uplink's keep alive, and whether it is compressed if the remote broker is a Dunlin node.
+#uplink-keep-alive: 60
+#uplink-compression: true
+
 # Remote topics for the cluster's health, and for whether the uplink is connected.
 #uplink-health-topic: site7/health
 #uplink-state-topic: site7/online

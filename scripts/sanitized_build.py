@@ -21,7 +21,8 @@ CORES: int = len(os.sched_getaffinity(0))
 RUNNER: str = "dunlinPackageTests"
 LIBRARIES: set[str] = {"Atomics", "NIOConcurrencyHelpers", "NIOCore", "NIOPosix", "NIOSSL", "TestSupport"}
 # With AddressSanitizer, these modules also report their coverage, so that the fuzzer can use the same object files.
-PARSERS: set[str] = {"DunlinAuth", "DunlinClusterCore", "DunlinStorage", "Gossip", "LocalBroker", "Protocol"}
+PARSERS: set[str] = {"DunlinAuth", "DunlinClusterCore", "DunlinCompression", "DunlinStorage", "Gossip", "LocalBroker"}
+PARSERS |= {"Protocol"}
 # Unoptimized code reads raw buffers by calling the standard library, where no sanitizer sees the access.
 OPTIMIZED: set[str] = PARSERS | {"Cluster", "NIOCore"}
 RUNTIME_SYMBOLS: dict[str, bytes] = {"address": b"__asan_init", "thread": b"__tsan_init"}

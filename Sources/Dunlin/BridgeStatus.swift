@@ -39,6 +39,12 @@ public struct BridgeStatus: Hashable, Sendable {
     public var dropped: UInt64
     /// Rejected messages that are kept until they are retried or purged.
     public var deadLetters: Int
+    /// Whether the bridge is connected with compression.
+    public var isCompressed: Bool
+    /// The IP bytes in both directions, including those of failed attempts to connect. They are counted only on Linux.
+    public var wireBytes: Int
+    /// What the bytes of the last one to two days come to in 30 days; `nil` in the bridge's first 70 seconds on a node.
+    public var bytesPerMonth: Int?
 }
 
 extension BridgeStatus {
@@ -60,5 +66,8 @@ extension BridgeStatus {
         self.rejected = item.rejected
         self.dropped = item.dropped
         self.deadLetters = item.deadLetters ?? 0
+        self.isCompressed = item.isCompressed ?? false
+        self.wireBytes = item.wireBytes ?? 0
+        self.bytesPerMonth = item.bytesPerMonth
     }
 }

@@ -9,9 +9,12 @@ import Support
 extension ClusterNode {
     /// Replaces this node's bridges. In a cluster, call it on every node.
     ///
-    /// Only bridges whose settings have changed reconnect, and they keep their queues. The queue of a removed bridge is
-    /// kept too, until the session `$bridge/NAME` is ended. The call waits for up to 15 seconds until new bridges have
-    /// subscribed, but not for their remote brokers. It has no effect once the node is stopping.
+    /// Only bridges whose settings have changed reconnect, and they keep their queues. A bridge whose login was refused
+    /// tries again at once.
+    ///
+    /// The queue of a removed bridge is kept too, until the session `$bridge/NAME` is ended. The call waits for up to
+    /// 15 seconds until new bridges have subscribed, but not for their remote brokers. It has no effect once the node is
+    /// stopping.
     ///
     /// - Throws: `ClusterNodeError` if a setting is invalid or a file cannot be used. Nothing changes in that case.
     public func updateBridges(_ bridges: [BridgeConfiguration]) async throws {
@@ -96,5 +99,9 @@ extension BridgesRequest.Item {
             fingerprint: bridge.plan?.fingerprint,
             holdsSession: bridge.session != nil
         )
+        self.isCompressed = state == .connected ? bridge.runner?.isCompressed : nil
+        self.wireBytes = bridge.counters?.wireBytes ?? 0
+        self.bytesPerMonth = bridge.runner == nil ? nil : bridge.counters?.bytesPerMonth
+        self.healthTopic = bridge.plan?.configuration.healthTopic
     }
 }

@@ -3,6 +3,7 @@
 
 import TestSupport
 
+@testable import BridgeTests
 @testable import ClusterTests
 @testable import GossipTests
 @testable import LocalBrokerTests
@@ -15,6 +16,7 @@ private let target: any FuzzTarget.Type =
     case "session": SessionFuzzTarget.self
     case "gossip": GossipFuzzTarget.self
     case "proxy": ProxyFuzzTarget.self
+    case "stream": StreamFuzzTarget.self
     case "changelog": ChangeLogFuzzTarget.self
     case "directory": DirectoryFuzzTarget.self
     default: fatalError("DUNLIN_FUZZ_TARGET does not name a target; run this program with scripts/fuzz")

@@ -32,7 +32,7 @@ struct BridgeSettingsTests {
                 in:
                   - {topics: a/+, as: b/+, qos: 2}
                 both:
-                  - {topics: "#", except: [c, d/#], qos: 0}
+                  - {topics: "#", except: [c, d/#], qos: 0, urgent: true}
                 upgrade-qos: false
                 retain: false
                 user: ann
@@ -51,6 +51,8 @@ struct BridgeSettingsTests {
                 try-private: false
                 keep-alive: 1
                 session-expiry: 2
+                compression: false
+                batch-time: 10
                 queue-size: 3
                 queue-full: drop-newest
                 queue-age: 4
@@ -70,6 +72,7 @@ struct BridgeSettingsTests {
         var bridge = BridgeConfiguration(name: "hq", to: ["a", "mqtts://b"], clientID: "g7", outgoing: ["plant/#"])
         bridge.incoming = [BridgeRule("a/+", as: "b/+", qos: .exactlyOnce)]
         bridge.both = [BridgeRule("#", except: ["c", "d/#"], qos: .atMostOnce)]
+        (bridge.both[0].isUrgent, bridge.usesCompression, bridge.batchTime) = (true, false, .seconds(10))
         (bridge.proxy, bridge.proxyUserName) = ("http://proxy", "bob")
         (bridge.proxyPassword, bridge.proxyPasswordFile) = ("other", "ppw")
         (bridge.upgradesQoS, bridge.forwardsRetain, bridge.triesBridgeProtocol) = (false, false, false)

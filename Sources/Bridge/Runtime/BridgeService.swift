@@ -53,6 +53,7 @@ package actor BridgeService {
         self.cluster = cluster
         self.logger = logger
         self.bridges = bridges
+        broker.compressionOffers.accept(.zstd)
     }
 
     // MARK: Starting and stopping
@@ -94,6 +95,7 @@ package actor BridgeService {
         }
         self.lastReload = reload
         await reload.value
+        for bridge in self.bridges.values { bridge.runner?.retryIfRefused() }
         await self.settle(within: Self.startTimeout) { self.phase != .running }
     }
 
@@ -293,7 +295,7 @@ package actor BridgeService {
         case .probe:
             bridge.probe = Task {
                 let loop: any EventLoop = self.broker.bridgeEventLoop(for: bridge.name)
-                let succeeded: Bool = await BridgeRunner.probe(bridge.plan, on: loop)
+                let succeeded: Bool = await BridgeRunner.probe(bridge.plan, counters: bridge.counters, on: loop)
                 if !Task.isCancelled { bridge.placement.onProbe(succeeded: succeeded, now: .now()) }
             }
         }
@@ -314,6 +316,7 @@ package actor BridgeService {
         bridge.runner = runner
         bridge.runnerNumber = number
         bridge.history.onStart()
+        bridge.counters.restartEstimate()
         runner.setHealth(self.health)
         runner.onPeers(bridge.history.activity)
         Task {

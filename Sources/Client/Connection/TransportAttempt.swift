@@ -4,12 +4,18 @@ import NIOTLS
 
 /// Receives the outcome of a `TransportAttempt`, on its event loop.
 package protocol TransportDelegate: AnyObject {
+    /// The TCP connection is open. A handler that is added now stays below TLS.
+    func onSocketConnected(_ channel: any Channel) throws
     /// Handlers added to the pipeline can now exchange MQTT bytes. Throwing fails the attempt.
     func onTransportReady(_ channel: any Channel) throws
     /// The attempt failed before it was ready. Called at most once.
     func onTransportFailed(_ text: String, in layer: TransportAttempt.Layer)
     /// Called when the handshake deadline passes while the channel is ready and still open.
     func onHandshakeDeadline()
+}
+
+extension TransportDelegate {
+    package func onSocketConnected(_ channel: any Channel) {}
 }
 
 /// Takes one socket through TCP, a proxy, TLS and the WebSocket upgrade. Owned by the event loop on which it is
@@ -101,6 +107,7 @@ package final class TransportAttempt: ChannelInboundHandler {
             timer.cancel()
             self.onClosed()
         }
+        try self.delegate?.onSocketConnected(channel)
         try channel.pipeline.syncOperations.addHandler(self)
         guard let proxy: HTTPProxy = self.transport.proxy else { return try self.onServerReached(channel) }
         self.stage = .opening(.proxy)
@@ -123,7 +130,7 @@ package final class TransportAttempt: ChannelInboundHandler {
         self.stage = .opening(.tls)
         try channel.pipeline.syncOperations.addHandler(
             try NIOSSLClientHandler(context: tlsContext, serverHostname: self.nameCheck.indicatedName),
-            position: .first
+            position: .before(self)
         )
     }
 
@@ -144,9 +151,7 @@ package final class TransportAttempt: ChannelInboundHandler {
 
     private func finish(_ channel: any Channel) throws {
         guard case .opening = self.stage else { return }
-        if self.server.isEncrypted || self.server.transport == .webSocket {
-            try channel.pipeline.syncOperations.addHandler(InputProgressHandler(), position: .first)
-        }
+        if self.server.isEncrypted || self.server.transport == .webSocket { try InputProgress.report(on: channel) }
         try self.delegate?.onTransportReady(channel)
         if case .opening = self.stage { self.stage = .ready }
     }

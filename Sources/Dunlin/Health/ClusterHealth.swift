@@ -26,7 +26,7 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
         public var kind: String
         /// `warning` or `critical`.
         public var severity: String
-        /// The node concerned.
+        /// The node concerned; empty for the whole cluster.
         public var node: String
         /// The client, bridge, listener or peer concerned; empty if there is none.
         public var subject: String
@@ -46,8 +46,38 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
         public var holders: [String]
     }
 
+    /// A bridge to another broker. `BridgeStatus` describes the figures.
+    public struct Bridge: Codable, Hashable, Sendable {
+        private enum CodingKeys: String, CodingKey {
+            case name
+            case healthTopic = "health_topic"
+            case queuedMessages = "queued_messages"
+            case wireBytes = "wire_bytes"
+            case bytesPerMonth = "bytes_per_month"
+        }
+
+        /// The bridge's name.
+        public var name: String
+        /// The remote topic to which the bridge sends this report, if any.
+        public var healthTopic: String?
+        /// The backlog.
+        public var queuedMessages: Int
+        /// The IP bytes in both directions.
+        public var wireBytes: Int
+        /// The estimate for 30 days, if there is one yet.
+        public var bytesPerMonth: Int?
+
+        init(_ item: BridgesRequest.Item) {
+            (self.name, self.healthTopic, self.queuedMessages) = (item.name, item.healthTopic, item.queuedMessages)
+            (self.wireBytes, self.bytesPerMonth) = (item.wireBytes ?? 0, item.bytesPerMonth)
+        }
+
+        /// Changes when a backlog larger than any batch gains or loses a digit.
+        var outline: String { "\(self.name) \(String(self.queuedMessages / 200).count)" }
+    }
+
     private enum CodingKeys: String, CodingKey {
-        case status, time, node, members, alerts, omitted
+        case status, time, node, members, alerts, omitted, bridges
         case virtualAddress = "virtual_address"
     }
 
@@ -67,6 +97,8 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
     public var omitted: Int
     /// `nil` unless the node has a virtual address.
     public var virtualAddress: VirtualAddress?
+    /// The bridges, in the order of their names; `nil` if there are none.
+    public var bridges: [Bridge]?
 
     /// - Parameter alerts: the most severe first.
     init(node: String, time: String, members: [Member], alerts: [DunlinControl.Alert]) {
@@ -99,16 +131,19 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
     var outline: [String] {
         self.members.map { "\($0.name) \($0.state) \($0.version ?? "")" }
             + self.alerts.map { "\($0.kind) \($0.severity) \($0.node) \($0.subject)" }
-            + (self.virtualAddress?.holders ?? [])
+            + self.alerts.filter { $0.kind == DunlinControl.Alert.Kind.stationsUnwell.rawValue }.map(\.message)
+            + (self.virtualAddress?.holders ?? []) + (self.bridges ?? []).map(\.outline)
     }
 
-    /// The JSON text, followed by versions with fewer and fewer alerts for brokers that limit the size of a message.
+    /// The JSON text, followed by versions with fewer and fewer alerts, and then without the bridges, for brokers that
+    /// limit the size of a message.
     func payloads() throws -> [[UInt8]] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         let whole = [UInt8](try encoder.encode(self))
-        guard !self.alerts.isEmpty else { return [whole] }
+        guard !self.alerts.isEmpty || self.bridges != nil else { return [whole] }
         var shorter: ClusterHealth = self
+        if self.alerts.isEmpty { shorter.bridges = nil }
         shorter.alerts = Array(self.alerts.prefix(self.alerts.count / 2))
         shorter.omitted += self.alerts.count - shorter.alerts.count
         return try [whole] + shorter.payloads()

@@ -12,6 +12,8 @@ actor HealthService {
     private static let roundSpacing: Duration = .seconds(1)
     /// How often the growing counts of lost messages are written to disk. The interval is long to reduce flash wear.
     private static let countInterval: TimeAmount = .minutes(10)
+    /// When a report with the bridges' first useful estimate of their monthly bytes is sent.
+    private static let firstEstimateSeconds: Int = 600
 
     private let monitor: AlertMonitor
     private let file: AlertFile
@@ -147,7 +149,13 @@ actor HealthService {
             alerts: active
         )
         health.virtualAddress = response.virtualAddress.map { .init(address: $0.address, holders: $0.holders) }
-        if self.schedule.shouldSend(health.outline, now: .now()) { try await self.publish(health, on: node) }
+        let bridges: [BridgesRequest.Item] =
+            response.bridges == nil ? [] : await BridgeSurvey.take(from: status).list.items
+        health.bridges = bridges.isEmpty ? nil : bridges.map(ClusterHealth.Bridge.init)
+        guard !self.isStopped else { return }
+        let hasEstimate: Bool = !bridges.isEmpty && response.node.uptimeSeconds >= Self.firstEstimateSeconds
+        let outline: [String] = health.outline + ["\(hasEstimate)"]
+        if self.schedule.shouldSend(outline, now: .now()) { try await self.publish(health, on: node) }
     }
 
     private func publish(_ health: ClusterHealth, on node: ClusterNode) async throws {

@@ -22,7 +22,7 @@ package struct PublishView: Sendable {
     /// The topic alias, or 0 if there is none. The connection must check it against the agreed maximum [MQTT-3.3.2-9].
     package let topicAlias: UInt16
     /// In seconds.
-    package let messageExpiryInterval: UInt32?
+    package var messageExpiryInterval: UInt32?
     /// How many of the property bytes are subscription identifiers; always 0 from a client.
     private let subscriptionIdentifierBytes: Int
 

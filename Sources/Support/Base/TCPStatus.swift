@@ -16,6 +16,12 @@ package struct TCPStatus {
     package let sendableBytes: Int
     /// The shortest round trip of the last few minutes.
     package let minimumRoundTrip: TimeAmount
+    /// The bytes in both directions, with retransmissions but without headers.
+    package let transferredBytes: UInt64
+    /// The packets in both directions. The counter may wrap.
+    package let packets: UInt32
+    /// The size of each packet's IP and TCP headers.
+    package let headerBytes: Int
 
     /// Returns nil for other transports, for a closed channel, and on systems other than Linux. Call it on the
     /// channel's event loop.
@@ -44,6 +50,12 @@ package struct TCPStatus {
         let congestionWindow: Int = Int(words[20]) * Int(words[4])
         self.sendableBytes = max(0, min(congestionWindow, receiveWindow) - self.undeliveredBytes)
         self.minimumRoundTrip = .microseconds(Int64(words[37]))
+        // Linux reports the sent bytes from version 4.19 on.
+        let sent: UInt64 = max(self.acknowledgedBytes, UInt64(words[51]) << 32 | UInt64(words[50]))
+        self.transferredBytes = sent &+ (UInt64(words[33]) << 32 | UInt64(words[32]))
+        self.packets = words[34] &+ words[35]
+        let hasTimestamps: Bool = words[1] >> 8 & 1 != 0
+        self.headerBytes = (channel.remoteAddress?.protocol == .inet6 ? 60 : 40) + (hasTimestamps ? 12 : 0)
         #else
         return nil
         #endif

@@ -117,7 +117,9 @@ struct BridgeRunnerTests {
             let first = try await site.start()
             try await eventually("the first connects") { first.status.isConnected }
             let plan = try BridgePlan(site.configuration)
-            #expect(await BridgeRunner.probe(plan, on: site.local.bridgeEventLoop(for: "hq")))
+            #expect(
+                await BridgeRunner.probe(plan, counters: BridgeCounters(), on: site.local.bridgeEventLoop(for: "hq"))
+            )
             #expect(first.status.isConnected)
             let second = try await site.start()
             for await _ in site.displacements.stream { break }

@@ -14,6 +14,7 @@ struct RetryScheduleTests {
 
         init(_ addresses: [String] = ["mqtt://a"], _ change: (inout BridgeConfiguration) -> Void = { _ in }) throws {
             var configuration = BridgeConfiguration(name: "hq", to: addresses, clientID: "g", outgoing: ["a/#"])
+            configuration.usesCompression = false
             change(&configuration)
             self.schedule = RetrySchedule(try BridgePlan(configuration))
         }
@@ -37,6 +38,7 @@ struct RetryScheduleTests {
             _ disconnect: Disconnect? = nil,
             progress: Bool = false,
             suspect: Bool = false,
+            compressed: Bool? = nil,
             peers: PeerActivity = PeerActivity()
         ) -> RetrySchedule.Step {
             var outcome = RetrySchedule.Outcome(duration: .seconds(seconds))
@@ -44,6 +46,7 @@ struct RetryScheduleTests {
             outcome.isClosedByRemote = disconnect == nil
             outcome.hasProgress = progress
             outcome.suspectsMessage = suspect
+            outcome.isCompressionConfirmed = compressed
             self.schedule.onAccepted()
             return self.schedule.onEnded(outcome, peers: peers, using: &self.generator)
         }
@@ -59,9 +62,45 @@ struct RetryScheduleTests {
             #expect(driver.attempt.server.host == "a")
             #expect(driver.fail() == .nextAddress)
             #expect(driver.attempt.server.host == "b")
-            #expect(driver.refuse(.notAuthorized).isPause(upTo: seconds))
+            #expect(driver.refuse(.serverBusy).isPause(upTo: seconds))
         }
         #expect(driver.end(seconds: 10).isPause(upTo: 1))
+    }
+
+    @Test("while a bridge's login is refused, its pause grows to 16 minutes, and shrinks when the refusals end")
+    func refusalsLengthenThePause() throws {
+        let driver = try Driver()
+        for seconds: Int64 in [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 960, 960] {
+            #expect(driver.refuse(.badUserNameOrPassword).isPause(upTo: seconds))
+        }
+        #expect(driver.fail().isPause(upTo: 60))
+    }
+
+    @Test("a refused offer of compression falls back to MQTT 5, for one connection", arguments: [true, false])
+    func theOfferIsOmittedFirst(closes: Bool) throws {
+        let driver = try Driver { $0.usesCompression = true }
+        for _ in 0..<2 {
+            #expect(driver.attempt.dialect == .init(version: .v5, offersCompression: true))
+            #expect((closes ? driver.fail(.closed) : driver.refuse(.implementationSpecificError)) == .fallBack)
+            #expect(driver.attempt.dialect == .init(version: .v5))
+            driver.end(seconds: 60)
+        }
+        #expect(driver.refuse(.unsupportedProtocolVersion) == .fallBack && driver.attempt.dialect.version == .v311)
+    }
+
+    @Test("a bridge gives up compression after two unanswered streams, or ten once it has worked, and tries it again")
+    func unansweredStreamsSuspendCompression() throws {
+        let driver = try Driver { $0.usesCompression = true }
+        for allowed in [2, 10] {
+            for _ in 0..<allowed {
+                #expect(driver.attempt.dialect.offersCompression)
+                driver.end(compressed: false)
+            }
+            #expect(driver.attempt.dialect == .init(version: .v5))
+            driver.end(seconds: 60)
+            #expect(driver.attempt.dialect.offersCompression)
+            driver.end(seconds: 60, compressed: true)
+        }
     }
 
     @Test("a bridge that cannot connect tries MQTT 5, then MQTT 3.1.1 with the bridge flag, then plain MQTT 3.1.1")

@@ -68,7 +68,7 @@ def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, 
         source, destination = ends(direction, gateway, remote)
         inbox = Inbox(destination, TOPICS[direction])
         uplink.fail()
-        send_numbers(source, TOPICS[direction], NUMBERS, qos, SIZE)
+        send_numbers(source, TOPICS[direction], NUMBERS, qos, SIZE, is_noisy=True)
         gateway.kill()
 
         for kill in range(KILLS):
@@ -118,7 +118,7 @@ def test_backlog_survives_the_destruction_of_the_active_gateway(
         wait_for_routes(*nodes)
         for uplink in uplinks.values():
             uplink.fail()
-        send_numbers(source, TOPICS[direction], NUMBERS, 2, SIZE)
+        send_numbers(source, TOPICS[direction], NUMBERS, 2, SIZE, is_noisy=True)
         wait_for_copies(nodes)
 
         name = wait_for_bridge(nodes[0], state="connecting")["node"]

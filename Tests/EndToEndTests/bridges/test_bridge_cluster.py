@@ -86,7 +86,7 @@ class Site:
         shutil.rmtree(self._directory / node.name)
 
     def send(self, node, count=BACKLOG):
-        send_numbers(node, TOPIC, range(self.sent, self.sent + count), 2, SIZE)
+        send_numbers(node, TOPIC, range(self.sent, self.sent + count), 2, SIZE, is_noisy=True)
         self.sent += count
 
     def queue(self, node):
@@ -256,7 +256,7 @@ def test_the_standby_takes_over_when_the_modem_of_the_active_node_fails(cluster,
         active, standby = nodes = roles(Hosts(cluster, network, tmp_path, flags).start(2))
         inbox = Inbox(remote, TOPIC)
         modems[active.name].close()
-        send_numbers(active, TOPIC, range(BACKLOG), 2, SIZE)
+        send_numbers(active, TOPIC, range(BACKLOG), 2, SIZE, is_noisy=True)
 
         standby.wait_for_log("cannot reach the remote broker; taking the bridge over", seconds=2 * PATIENCE)
         assert roles(nodes) == [standby, active]

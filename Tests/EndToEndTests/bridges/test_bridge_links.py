@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from support.bridges import END, REMOTE_ADDRESS, bridge, configure, remote_broker, send_numbers, wait_for_bridge
+from support.bridges import END, REMOTE_ADDRESS, bridge, configure, noisy, remote_broker, send_numbers, wait_for_bridge
 from support.certificates import make_authority
 from support.dunlin import Client, require, until
 from support.mqtt5 import properties
@@ -46,7 +46,7 @@ def slow_link(cluster, network, tmp_path):
 def test_a_bridge_sends_a_message_only_once_even_if_the_transfer_outlasts_its_timeouts(slow_link):
     node, host, client = slow_link("16kbit", "64k", ack_timeout=4, keep_alive=0)
     with host.inside():
-        send(node, "plant/a", bytes(24_000), END)
+        send(node, "plant/a", noisy(0, 24_000), END)
     with client:
         assert [len(client.receive().payload) for _ in range(2)] == [24_000, len(END)]
     wait_for_bridge(node, queued_messages=0)
@@ -57,7 +57,7 @@ def test_a_bridge_sends_a_message_only_once_even_if_the_transfer_outlasts_its_ti
 def test_a_qos_0_message_overtakes_the_bridge_backlog_on_a_slow_link(slow_link):
     node, host, client = slow_link("256kbit", "4k", out=[rule("plant/live", qos=0), "plant/a"])
     with host.inside():
-        send_numbers(node, "plant/a", range(1_000), 1, 1_000)
+        send_numbers(node, "plant/a", range(1_000), 1, 1_000, is_noisy=True)
         before = bridge(node)["sent"]
         send(node, "plant/live", END, qos=0)
         after = bridge(node)["sent"]

@@ -69,7 +69,7 @@ def test_partitioned_gateways_that_alternately_connect_one_bridge_lose_no_qos_2_
         for turn in range(TURNS):
             node = sides[turn % 2]
             numbers = range(turn * PER_TURN, (turn + 1) * PER_TURN)
-            send_numbers(node if is_outgoing else remote, "data/numbers", numbers, 2, SIZE)
+            send_numbers(node if is_outgoing else remote, "data/numbers", numbers, 2, SIZE, is_noisy=True)
             uplinks[node.name].restore(SWEEP_BYTES + generator.randrange(10 * SIZE, 50 * SIZE))
             uplinks[node.name].wait_until_exhausted()
             uplinks[node.name].fail()

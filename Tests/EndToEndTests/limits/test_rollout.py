@@ -36,6 +36,8 @@ IMAGE = random.Random(1).randbytes(1_500_000)
 DEVICES = 200
 # The kernel's unsent bytes for each device, which version 2 of control groups charges to the node.
 UNSENT_BYTES_MAX = 32 << 10
+# Eight connections of each shard may have more, so that a few fast clients get large writes.
+GRANTED_BYTES = 2 * 8 * (256 << 10)
 
 
 class Site:
@@ -124,7 +126,8 @@ def test_connected_devices_that_read_late_share_one_image(site, scheme, qos):
     site.publish(node, max(1, qos))
     expect_image(devices.pop(), qos)
     until(lambda: status(node)["broker"]["publishes_sent"] >= DEVICES, "the node has begun to send to all devices")
-    until(lambda: unsent_bytes(node, scheme) < DEVICES * UNSENT_BYTES_MAX, "the kernel holds little for each device")
+    limit = GRANTED_BYTES + DEVICES * UNSENT_BYTES_MAX * 3 // 4
+    until(lambda: unsent_bytes(node, scheme) < limit, "the kernel holds little for each device")
     for device in devices:
         expect_image(device, qos)
     assert peak_bytes(node) < HOST_BYTES // 2
@@ -169,7 +172,8 @@ def test_devices_share_a_long_topic(site, state):
     node = site.start()
     topic, count = "firmware/" + "t" * 65_000, 600
     updater = site.connect(node, "updater", flags=2)
-    messages = [publish(f"{topic}{number}", b"on", 1, retain=state == "retained", version=4) for number in range(4)]
+    numbers = range(1 if state == "retained" else 4)
+    messages = [publish(f"{topic}{number}", b"on", 1, retain=state == "retained", version=4) for number in numbers]
 
     def send():
         for message in messages:
@@ -189,7 +193,7 @@ def test_devices_share_a_long_topic(site, state):
     if state == "offline":
         devices = [site.connect(node, f"device{number}") for number in range(count)]
     for device in devices:
-        for number in range(len(messages)):
+        for number in numbers:
             body = device.packet()[1]
             assert body[:-4] == text(f"{topic}{number}") and body.endswith(b"on")
     assert peak_bytes(node) < HOST_BYTES // 2

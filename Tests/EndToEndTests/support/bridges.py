@@ -7,6 +7,7 @@ import contextlib
 import json
 import math
 import pathlib
+import random
 import signal
 import socket
 import subprocess
@@ -213,12 +214,20 @@ def wait_for_subscription(remote: Broker, gateway: Node, topic: str) -> None:
         until(has_arrived, f"the bridge forwards {topic}")
 
 
-def send_numbers(broker: Broker, topic: str, numbers: range, qos: int, size: int = 0) -> None:
+def noisy(number: int, size: int) -> bytes:
+    """The number and a space, padded with bytes that do not compress."""
+    return (b"%d " % number + random.Random(number).randbytes(size))[:size]
+
+
+def send_numbers(broker: Broker, topic: str, numbers: range, qos: int, size: int = 0, is_noisy: bool = False) -> None:
     """Publishes the numbers, padded to `size` bytes, and waits for all acknowledgements."""
     window = WINDOW if isinstance(broker, Mosquitto) else 500
     with Flow(broker, unique("publisher"), clean=True) as flow:
         for start in range(0, len(numbers), window):
-            batch = {i: str(number).encode().ljust(size) for i, number in enumerate(numbers[start:][:window], 1)}
+            batch = {
+                i: noisy(number, size) if is_noisy else str(number).encode().ljust(size)
+                for i, number in enumerate(numbers[start:][:window], 1)
+            }
             flow.send(b"".join(publish(topic, payload, qos, i, version=4) for i, payload in batch.items()))
             assert [flow.packet() for _ in batch] == [(PUBREC if qos == 2 else PUBACK, u16(i)) for i in batch]
             if qos == 2:
@@ -262,7 +271,7 @@ class Inbox:
                 flow.acknowledge(message)
                 if message.payload == END:
                     return numbers
-                numbers.append(int(message.payload))
+                numbers.append(int(message.payload.split()[0]))
 
 
 def expect_numbers(received: list[int], sent: range, qos: int) -> None:

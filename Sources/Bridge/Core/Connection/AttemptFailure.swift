@@ -22,6 +22,17 @@ package enum AttemptFailure: Equatable, Sendable {
         }
     }
 
+    /// Whether the failure is likely to last until an operator corrects a login or a certificate.
+    package var isRefusal: Bool {
+        switch self {
+        case .refused(let connAck):
+            [.badUserNameOrPassword, .notAuthorized, .banned, .badAuthenticationMethod, .clientIdentifierNotValid]
+                .contains(connAck.reason)
+        case .transport(let text, .tls): ["alert", "verify failed", "is not valid for"].contains { text.contains($0) }
+        case .file, .transport, .closed, .timedOut, .invalidResponse: false
+        }
+    }
+
     /// Whether the attempt reached the remote broker, in which case another node would have failed too.
     func hasReached(_ server: ServerAddress) -> Bool {
         switch self {

@@ -39,14 +39,19 @@ struct AttemptRound: Sendable {
         }
         switch connAck.reason {
         case .unsupportedProtocolVersion:
+            self.attempt.dialect.offersCompression = false
             return self.useNextDialect()
+        case .malformedPacket, .protocolError:
+            return self.omitOffer()
         case .retainNotSupported where self.hasWill && self.attempt.retainsState:
             self.attempt.retainsState = false
             return true
         case .qosNotSupported where self.hasWill && self.attempt.stateQoS != .atMostOnce:
             self.attempt.stateQoS = .atMostOnce
             return true
-        case .notAuthorized, .topicNameInvalid, .packetTooLarge, .unspecifiedError, .implementationSpecificError:
+        case .packetTooLarge, .unspecifiedError, .implementationSpecificError:
+            return self.omitOffer() || self.omitHealthWill()
+        case .notAuthorized, .topicNameInvalid:
             return self.omitHealthWill()
         default:
             guard let reference: String = connAck.properties.serverReference else { return false }
@@ -71,6 +76,9 @@ struct AttemptRound: Sendable {
         guard reason == .useAnotherServer || reason == .serverMoved else { return [] }
         return Array(server.others(in: reference).prefix(Self.serversPerReferenceMax))
     }
+
+    /// Tries again without the offer of compression, because some services refuse a CONNECT with user properties.
+    private mutating func omitOffer() -> Bool { exchange(&self.attempt.dialect.offersCompression, with: false) }
 
     /// Tries again without the will on the health topic. A remote broker that refuses that topic must still get the
     /// other messages.

@@ -19,7 +19,7 @@ enum OfflineHealth {
         let text = """
             {"alerts":[{"advice":"Check the site's power and network.","kind":"bridge_down",\
             "message":"\(message)","node":"","severity":"\(severity)","since":"\(time)","subject":""}],\
-            "members":[],"node":"","omitted":0,"status":"\(severity)","time":"\(time)"}
+            "bridges":[],"members":[],"node":"","omitted":0,"status":"\(severity)","time":"\(time)"}
             """
         return Array(text.utf8)
     }

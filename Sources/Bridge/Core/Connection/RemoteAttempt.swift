@@ -3,10 +3,11 @@ package import Protocol
 
 /// The parameters of one attempt to connect to the remote broker.
 package struct RemoteAttempt: Equatable, Sendable {
-    /// A protocol version, with or without MQTT 3's bridge bit.
+    /// A protocol version, with or without MQTT 3's bridge bit or the offer of compression.
     package struct Dialect: Equatable, Sendable {
         package var version: ProtocolVersion
         package var isBridge: Bool = false
+        package var offersCompression: Bool = false
 
         /// The dialects in the order in which they are tried. Never empty.
         static func all(for configuration: BridgeConfiguration) -> [Dialect] {
@@ -15,14 +16,19 @@ package struct RemoteAttempt: Equatable, Sendable {
             if configuration.triesBridgeProtocol { fallbacks.insert(Dialect(version: old, isBridge: true), at: 0) }
             // MQTT 3 cannot send a password without a user name.
             let hasPassword: Bool = configuration.password != nil || configuration.passwordFile != nil
+            var current: [Dialect] = [Dialect(version: .v5)]
+            if configuration.usesCompression { current.insert(Dialect(version: .v5, offersCompression: true), at: 0) }
             switch configuration.version {
             case .v311, .v31: return fallbacks
             case .automatic where configuration.userName != nil || !hasPassword:
-                return [Dialect(version: .v5)] + fallbacks
-            case .automatic, .v5: return [Dialect(version: .v5)]
+                return current + fallbacks
+            case .automatic, .v5: return current
             }
         }
     }
+
+    /// The user property with which CONNECT offers compression, and with which a Dunlin node's CONNACK accepts it.
+    package static let compression: UserProperty = UserProperty("dunlin-compression", "zstd")
 
     package var server: ServerAddress
     package var dialect: Dialect
@@ -32,11 +38,20 @@ package struct RemoteAttempt: Equatable, Sendable {
     /// The will goes to the health topic.
     package var hasHealthWill: Bool = false
 
+    /// An attempt that only tests the credentials.
+    package static func login(at server: ServerAddress) -> RemoteAttempt {
+        RemoteAttempt(server: server, dialect: Dialect(version: .v5), retainsState: false)
+    }
+
     /// The address without the query of a WebSocket URL, which may contain a token.
     package var displayAddress: String { String(self.server.description.prefix { $0 != "?" }) }
 
     /// Whether the remote sends the bridge's own messages back to it.
     package var echoes: Bool { self.dialect.version != .v5 && !self.dialect.isBridge }
+
+    package func isCompressed(after connAck: ConnAck) -> Bool {
+        self.dialect.offersCompression && connAck.properties.userProperties.contains(Self.compression)
+    }
 
     /// The CONNECT packet, without the password, which may have to be read from a file.
     ///
@@ -50,6 +65,7 @@ package struct RemoteAttempt: Equatable, Sendable {
             userName: configuration.userName
         )
         connect.isBridge = self.dialect.isBridge
+        if self.dialect.offersCompression { connect.properties.userProperties = [Self.compression] }
         if let topic: String = configuration.stateTopic {
             connect.will = Will(topic: topic, payload: Array("0".utf8), qos: self.stateQoS, retain: self.retainsState)
         } else if self.hasHealthWill, let topic = configuration.healthTopic {

@@ -27,6 +27,8 @@ package struct RetrySchedule: Sendable {
         /// The next connection tries a later message (see `PoisonSearch`). That connection starts without backoff, so
         /// that a recovering remote broker most likely gets the oldest message first, which preserves the order.
         package var seeksWitness: Bool = false
+        /// Whether the remote responded through the compressed stream; nil if the connection was not compressed.
+        package var isCompressionConfirmed: Bool?
 
         package init(duration: TimeAmount) {
             self.duration = duration
@@ -41,9 +43,15 @@ package struct RetrySchedule: Sendable {
     /// After this many rounds in which the server closed the connection, older protocol versions are tried again,
     /// because the server may have been replaced by an older one.
     private static let closedRoundsMax: Int = 10
+    /// While the login is refused, the pause grows to this many times `retry-max`, because each attempt costs a TLS
+    /// handshake on a link that may be metered.
+    private static let refusalFactor: Int = 16
 
     /// When the current series of rounds that reached no address began; nil if the remote has been reached since.
     package private(set) var networkFailingSince: NIODeadline?
+
+    /// Whether the latest round ended with a refusal of the login or a certificate.
+    package private(set) var isRefused: Bool = false
 
     private let configuration: BridgeConfiguration
     private let servers: [ServerAddress]
@@ -55,6 +63,11 @@ package struct RetrySchedule: Sendable {
     private var lastAccepted: RemoteAttempt?
     private var hasRoundRepeated: Bool = false
     private var closedRounds: Int = 0
+    private var isRoundRefused: Bool = false
+    /// How many more compressed connections may end without a response before one is made without compression. A proxy
+    /// can pass the offer and its acceptance, and then fail to parse the stream. An outage looks the same, so the
+    /// allowance is larger once compression has worked, and the offer returns after each stable connection.
+    private var compressionAttempts: Int = 2
     /// This counter and the next two count kinds of short connections since the last stable connection.
     private var closedConnections: Int = 0
     private var idleConnections: Int = 0
@@ -91,7 +104,9 @@ package struct RetrySchedule: Sendable {
             mayFallBack = self.closedRounds > Self.closedRoundsMax
         }
         if mayFallBack, self.round.fallBack(after: failure) { return .fallBack }
+        if failure.isRefusal { self.isRoundRefused = true }
         if self.round.useNextServer() { return .nextAddress }
+        self.isRefused = self.isRoundRefused
         if !self.hasRoundReachedRemote { self.networkFailingSince = self.networkFailingSince ?? self.roundStart }
         self.beginRound(self.servers)
         return .pause(self.takePause(using: &generator))
@@ -99,6 +114,7 @@ package struct RetrySchedule: Sendable {
 
     package mutating func onAccepted() {
         self.networkFailingSince = nil
+        self.isRefused = false
         self.lastAccepted = self.attempt
         self.closedRounds = 0
     }
@@ -110,6 +126,11 @@ package struct RetrySchedule: Sendable {
     ) -> Step {
         let isStable: Bool = outcome.duration >= Self.stableDuration
         if isStable { self.onConflictEnded() }
+        switch outcome.isCompressionConfirmed {
+        case true?: self.compressionAttempts = Self.closedRoundsMax
+        case false?: self.compressionAttempts -= 1
+        case nil: if isStable { self.compressionAttempts = max(1, self.compressionAttempts) }
+        }
         if !isStable, outcome.isClosedByRemote { self.closedConnections += 1 }
         self.idleConnections = isStable || outcome.hasProgress ? 0 : self.idleConnections + 1
         let isSearching: Bool = outcome.suspectsMessage && self.idleConnections < Self.suspectConnectionsMax
@@ -154,15 +175,19 @@ package struct RetrySchedule: Sendable {
     }
 
     private mutating func beginRound(_ servers: [ServerAddress]) {
-        self.round = AttemptRound(servers, self.configuration)
+        var configuration: BridgeConfiguration = self.configuration
+        if self.compressionAttempts <= 0 { configuration.usesCompression = false }
+        self.round = AttemptRound(servers, configuration)
         self.roundStart = nil
+        self.isRoundRefused = false
         self.hasRoundReachedRemote = false
         self.hasRoundRepeated = false
     }
 
     private mutating func takePause(using generator: inout some RandomNumberGenerator) -> TimeAmount {
-        let longest: Int64 = self.pause.nanoseconds
-        self.pause = min(self.pause + self.pause, self.longestPause)
+        let limit: TimeAmount = self.longestPause * (self.isRefused ? Self.refusalFactor : 1)
+        let longest: Int64 = min(self.pause, limit).nanoseconds
+        self.pause = .nanoseconds(2 * longest)
         return .nanoseconds(Int64.random(in: (longest / 2)...longest, using: &generator))
     }
 }

@@ -6,6 +6,8 @@ package struct BridgeRules: Sendable {
     package let outgoing: TopicMap
     /// Maps remote topics to local topics.
     package let incoming: TopicMap
+    /// The outgoing rules whose messages never wait for a batch; nil if there are none.
+    let urgent: TopicMap?
     /// Whether the bridge subscribes to remote topics that it also publishes to.
     package let mayEcho: Bool
 
@@ -15,6 +17,7 @@ package struct BridgeRules: Sendable {
         let incoming: [BridgeRule] = configuration.incoming + configuration.both.map(\.reversed)
         self.outgoing = TopicMap(outgoing, maximumQoS: maximumQoS)
         self.incoming = TopicMap(incoming, maximumQoS: maximumQoS)
+        self.urgent = outgoing.contains(where: \.isUrgent) ? TopicMap(outgoing.filter(\.isUrgent)) : nil
         let subscribed: [RuleFilter] = self.incoming.sources
         self.mayEcho = self.outgoing.destinations.contains { subscribed.contains(where: $0.overlaps) }
     }

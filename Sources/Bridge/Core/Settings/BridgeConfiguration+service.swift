@@ -42,7 +42,8 @@ extension BridgeConfiguration {
             result.keepAliveSeconds = min(keepAlive, 1177)
             result.version = .v311
         }
-        result.triesBridgeProtocol = false
+        // Event Grid refuses a CONNECT with user properties, and none of the services would accept the offer.
+        (result.triesBridgeProtocol, result.usesCompression) = (false, false)
         return result
     }
 }

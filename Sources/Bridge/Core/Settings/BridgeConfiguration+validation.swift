@@ -218,6 +218,9 @@ extension BridgeConfiguration {
         try self.require("message-rate", self.messageRate, in: 1...10_000_000, "messages per second")
         try self.require("retry-max", self.maximumRetrySeconds, in: 1...86_400, "seconds")
         try self.require("ack-timeout", self.acknowledgementTimeoutSeconds, in: 1...86_400, "seconds")
+        guard (.zero ... .seconds(3600)).contains(self.batchTime) else {
+            throw self.invalid("batch-time", "the time is out of range; use 0 to 3600 seconds")
+        }
         if let bytes: Int = self.queueBytes, bytes != 0, bytes < Self.queueBytesMin || Int64(bytes) > 1 << 40 {
             throw self.invalid("queue-size", "\(bytes) bytes is out of range; use a size from 1K to 1024G, or 0")
         }

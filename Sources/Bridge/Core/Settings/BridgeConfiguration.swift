@@ -80,6 +80,12 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// How long the remote broker keeps the session, in seconds; 0 for a clean session. Defaults to seven days.
     public var sessionExpirySeconds: Int = 604_800
 
+    /// Whether the connection is compressed if the remote broker is a Dunlin node. Defaults to `true`.
+    public var usesCompression: Bool = true
+    /// How long an outgoing message may wait, so that it shares its network packets with later ones. Defaults to
+    /// `.zero`, with which a message waits for at most one round trip. The maximum is one hour.
+    public var batchTime: Duration = .zero
+
     /// The size of the queue; nil for a share of the disk, or 64 MiB without a data directory. With 0, nothing is queued
     /// while the bridge is disconnected.
     public var queueBytes: Int?

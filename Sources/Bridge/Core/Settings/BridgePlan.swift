@@ -32,6 +32,10 @@ package struct BridgePlan: Sendable {
         self.fingerprint = Self.fingerprint(adjusted, servers)
     }
 
+    /// A bridge with `batch-time` is meant to save bytes. Level 9 saves up to a sixth more than level 1, for about four
+    /// times the CPU time.
+    package var compressionLevel: Int32 { self.configuration.batchTime > .zero ? 9 : 1 }
+
     private static func serviceWarnings(
         _ wanted: BridgeConfiguration,
         _ service: BridgeConfiguration.Service,
@@ -111,6 +115,10 @@ package struct BridgePlan: Sendable {
             )
         }
         if let topic: String = settings.healthTopic { groups.append([topic]) }
+        if settings.service == .generic, !settings.usesCompression { groups.append(["uncompressed"]) }
+        if settings.batchTime != .zero { groups.append(["batch", "\(settings.batchTime)"]) }
+        let urgent: [String] = (settings.outgoing + settings.both).filter(\.isUrgent).map(\.topics)
+        if !urgent.isEmpty { groups.append(["urgent"] + urgent) }
         let text: String = groups.map { $0.map { "\($0.utf8.count):\($0)" }.joined() }.joined(separator: ";")
         return String(CRC32.checksum(text.utf8), radix: 16)
     }

@@ -36,6 +36,9 @@ extension BridgeRule {
         guard localRoot != "$SYS" || direction == .outgoing else {
             return "only the node publishes under $SYS; use an incoming rule such as {topics: $SYS/#, as: remote/sys/#}"
         }
+        guard !self.isUrgent || direction != .incoming else {
+            return "incoming messages are never batched; remove urgent, or move the rule to out"
+        }
         return self.exceptionProblem
     }
 

@@ -9,6 +9,8 @@ public struct BridgeRule: Hashable, Sendable, ExpressibleByStringLiteral {
     public var qos: QoS
     /// Filters for the topics that match `topics` but are not forwarded.
     public var except: [String] = []
+    /// Whether a matching outgoing message ends the current batch, and so is sent at once. Defaults to `false`.
+    public var isUrgent: Bool = false
 
     public init(_ topics: String, as destination: String? = nil, qos: QoS = .atLeastOnce) {
         self.topics = topics

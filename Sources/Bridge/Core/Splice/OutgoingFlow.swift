@@ -39,12 +39,14 @@ struct OutgoingFlow {
     private(set) var deadline: NIODeadline = .distantFuture
     private let map: TopicMap
     private let forwardsRetain: Bool
+    private let unwrittenMax: Int
     private var rewriter: PublishRewriter
     private var queued: HeldMessages = HeldMessages()
     private var live: HeldMessages = HeldMessages()
 
-    init(plan: BridgePlan, limits: RemoteLimits, memory: SpliceMemory) {
+    init(plan: BridgePlan, limits: RemoteLimits, memory: SpliceMemory, unwrittenMax: Int) {
         self.limits = limits
+        self.unwrittenMax = unwrittenMax
         self.map = plan.rules.outgoing
         self.forwardsRetain = plan.configuration.forwardsRetain
         self.rewriter = PublishRewriter(responses: ResponseTopics(returning: plan.rules.incoming))
@@ -137,7 +139,7 @@ struct OutgoingFlow {
             let inFlight: Int = self.handshakes.count
             // Write only a little ahead of the socket, because a QoS 0 message cannot overtake bytes that are already
             // written.
-            guard inFlight == 0 || effects.remote.unwritten < RemoteOutput.unwrittenMax,
+            guard inFlight == 0 || effects.remote.unwritten < self.unwrittenMax,
                 self.handshakes.refused.admits(view.packetID, inFlight: inFlight, now: effects.now)
             else { return false }
             if !self.handshakes.refused.isFull, effects.memory.poison.skips(identity) {

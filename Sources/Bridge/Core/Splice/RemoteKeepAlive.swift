@@ -13,6 +13,8 @@ struct RemoteKeepAlive {
     private var outputEnd: Int64 = 0
     /// The position in the output after the oldest unanswered ping.
     private var pingEnd: Int64 = 0
+    /// Messages have taken the place of a ping, and nothing has arrived since.
+    private var awaitsAcknowledgement: Bool = false
     private(set) var sentPings: Int = 0
     private(set) var acknowledgedPings: Int = 0
 
@@ -30,22 +32,22 @@ struct RemoteKeepAlive {
     var deadline: NIODeadline { min(self.nextPing, self.expiry) }
     var expiry: NIODeadline { self.waitingSince.map { $0 + self.timeout } ?? .distantFuture }
 
-    private var awaitsResponse: Bool { self.sentPings > self.acknowledgedPings }
+    private var awaitsResponse: Bool { self.sentPings > self.acknowledgedPings || self.awaitsAcknowledgement }
 
     /// When the next ping is due. A lack of traffic in either direction causes a ping, because a bridge that only sends
     /// QoS 0 must notice a dead link too.
-    private var nextPing: NIODeadline {
+    var nextPing: NIODeadline {
         guard let interval = self.interval else { return .distantFuture }
         return (self.awaitsResponse ? self.lastSent : min(self.lastSent, self.lastReceived)) + interval
     }
 
     mutating func onReceived(now: NIODeadline) {
-        self.lastReceived = now
+        (self.lastReceived, self.awaitsAcknowledgement) = (now, false)
         self.resetTimeout()
     }
 
     mutating func onPingResponse() {
-        if self.awaitsResponse { self.acknowledgedPings += 1 }
+        if self.sentPings > self.acknowledgedPings { self.acknowledgedPings += 1 }
     }
 
     /// Restarts the timeout when output makes progress. Bytes that follow an unanswered ping do not count, because the
@@ -60,12 +62,22 @@ struct RemoteKeepAlive {
 
     mutating func ping(_ effects: inout SpliceEffects) {
         ShortPackets.writePingReq(into: &effects.remote.buffer)
+        self.onRequest(effects.remote.end, now: effects.now)
+        self.sentPings += 1
+    }
+
+    /// Messages that the remote broker must acknowledge have been written when a ping was due, and serve as that ping.
+    mutating func onPingReplaced(outputEnd: Int64, now: NIODeadline) {
+        self.onRequest(outputEnd, now: now)
+        self.awaitsAcknowledgement = true
+    }
+
+    private mutating func onRequest(_ outputEnd: Int64, now: NIODeadline) {
         if !self.awaitsResponse {
-            self.pingEnd = effects.remote.end
+            self.pingEnd = outputEnd
             self.resetTimeout()
         }
-        self.sentPings += 1
-        self.lastSent = effects.now
+        self.lastSent = now
     }
 
     /// Sends a ping if one is due. Call this method after each event.

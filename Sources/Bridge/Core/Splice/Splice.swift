@@ -11,7 +11,8 @@ import Protocol
 /// observes `readsLocal`, `readsRemote`, `deadline` and `ending`.
 package struct Splice {
     private enum Phase {
-        /// Releasing stale identifiers at the remote broker, while the local broker sends no queued messages.
+        /// Releasing stale identifiers at the remote broker and checking compression, while the local broker sends no
+        /// queued messages.
         case sweeping
         /// Waiting for the first local packet, which shows the range of identifiers in flight.
         case starting
@@ -38,7 +39,8 @@ package struct Splice {
     private var requests: RemoteRequests
     private var keepAlive: RemoteKeepAlive
     private var strays: StrayReceipts
-    private var coalescing: WriteCoalescing = WriteCoalescing()
+    private var batch: MessageBatch
+    private var compression: CompressionCheck = CompressionCheck()
     private var progress: SocketProgress = SocketProgress()
     private var localInput: SpliceInput = SpliceInput()
     private var remoteInput: SpliceInput = SpliceInput()
@@ -65,7 +67,8 @@ package struct Splice {
         let limits: RemoteLimits = RemoteLimits(plan: plan, setup: setup)
         self.sweep = setup.sweep
         self.effects = SpliceEffects(version: setup.version, memory: memory, now: now)
-        self.outgoing = OutgoingFlow(plan: plan, limits: limits, memory: memory)
+        self.batch = MessageBatch(plan: plan, setup: setup)
+        self.outgoing = OutgoingFlow(plan: plan, limits: limits, memory: memory, unwrittenMax: self.batch.unwrittenMax)
         self.outgoing.fallback = setup.fallback
         self.incoming = IncomingFlow(plan: plan, setup: setup)
         self.requests = RemoteRequests(plan: plan, setup: setup, limits: limits)
@@ -81,6 +84,7 @@ package struct Splice {
             self.effects.notices.append(.lowerQoS(limits.maximumQoS))
         }
         if self.isSweeping { self.requests.subscribeOnce(&self.outgoing, &self.incoming.refresh, &self.effects) }
+        if setup.isCompressed { self.compression.begin(&self.keepAlive, &self.effects) }
         self.finishEvent()
     }
 
@@ -96,6 +100,8 @@ package struct Splice {
 
     package mutating func retryRefusedTopics() { self.effects.memory.retryRefusedTopics() }
 
+    package var isCompressionConfirmed: Bool? { self.compression.isConfirmed }
+
     /// When the remote broker last sent anything.
     package var lastHeard: NIODeadline { self.keepAlive.lastReceived }
 
@@ -107,7 +113,7 @@ package struct Splice {
         // read, so pausing here could deadlock.
         if !self.isLocalWritable { return true }
         guard self.isRemoteWritable else { return false }
-        return self.awaitsLocalAck || !(self.outgoing.isFull || self.coalescing.isWaiting)
+        return self.awaitsLocalAck || !self.outgoing.isFull
     }
 
     package var readsRemote: Bool {
@@ -118,12 +124,13 @@ package struct Splice {
     /// When to call `onDeadline`.
     package var deadline: NIODeadline? {
         guard self.effects.ending == nil else { return nil }
-        var next: NIODeadline = min(self.phaseDeadline, min(self.keepAlive.deadline, self.coalescing.deadline))
+        var next: NIODeadline = min(self.phaseDeadline, min(self.keepAlive.deadline, self.batch.deadline))
         next = min(next, min(self.outgoing.deadline, self.outgoing.handshakes.deadline))
         next = min(next, min(self.requests.deadline, self.strays.deadline))
         next = min(next, min(self.blockedDeadline, self.effects.memory.throttle.nextRecovery))
         next = min(next, min(self.outgoing.handshakes.refused.deadline, self.outgoing.confirmation.deadline))
         next = min(next, min(self.incoming.refresh.deadline, self.progress.deadline))
+        next = min(next, self.compression.deadline)
         return next == .distantFuture ? nil : next
     }
 
@@ -151,10 +158,7 @@ package struct Splice {
         guard self.beginEvent(at: now) else { return }
         let buffer: ByteBuffer = self.localInput.join(new)
         do throws(ProtocolError) {
-            let length: Int = try self.readLocal(buffer.readableBytesSpan)
-            self.localInput.keep(buffer, from: length)
-            let inFlight: Int = self.outgoing.handshakes.count
-            self.coalescing.onRead(bytes: new.readableBytes, inFlight: inFlight, window: self.localWindow, now: now)
+            self.localInput.keep(buffer, from: try self.readLocal(buffer.readableBytesSpan))
         } catch {
             self.effects.end(.localProtocolError(error.message))
         }
@@ -164,6 +168,7 @@ package struct Splice {
     package mutating func onRemoteBytes(_ new: ByteBuffer, now: NIODeadline) {
         guard self.beginEvent(at: now) else { return }
         self.keepAlive.onReceived(now: now)
+        self.compression.onReceived(now: now)
         self.undecodedKibibytes = 0
         let buffer: ByteBuffer = self.remoteInput.join(new)
         do throws(ProtocolError) {
@@ -195,6 +200,7 @@ package struct Splice {
         // Ignore the first call, because `onRemoteBytes` usually follows it at once.
         guard self.undecodedKibibytes > 1, self.beginEvent(at: now) else { return false }
         self.keepAlive.onReceived(now: now)
+        self.compression.onReceived(now: now)
         if self.remoteInput.isInLargePacket || self.undecodedKibibytes > 16 {
             self.outgoing.handshakes.onLargePacket()
             self.incoming.refresh.onLargePacket(now: now)
@@ -251,6 +257,7 @@ package struct Splice {
             return self.timeOut(.acknowledgementTimeout)
         }
         if now >= self.keepAlive.expiry { return self.timeOut(.keepAliveTimeout) }
+        if now >= self.compression.deadline { return self.effects.end(.compressionTimeout) }
         if now >= self.phaseDeadline {
             if self.phase == .sweeping { return self.effects.end(.acknowledgementTimeout) }
             self.startIfNeeded()
@@ -280,11 +287,12 @@ package struct Splice {
         self.finishEvent()
     }
 
-    /// Sends the health message ahead of the queue.
+    /// Sends the health message ahead of the queue, together with the current batch.
     ///
     /// - Parameter payloads: versions of the message, in decreasing size.
     package mutating func setHealth(_ payloads: [[UInt8]], now: NIODeadline) {
         guard self.beginEvent(at: now) else { return }
+        self.releaseBatch()
         self.requests.setHealth(payloads, limits: self.outgoing.limits, &self.effects)
         self.finishEvent()
     }
@@ -295,6 +303,7 @@ package struct Splice {
     package mutating func stop(handoffTime: String? = nil, now: NIODeadline) {
         guard !self.isStopping, self.beginEvent(at: now) else { return }
         if self.needsWill { self.handoffHealth = handoffTime.map(OfflineHealth.handoff) }
+        self.releaseBatch()
         self.phase = .draining
         self.phaseDeadline = now + Self.phaseTimeout
         self.finishEvent()
@@ -304,6 +313,11 @@ package struct Splice {
 
     private mutating func readLocal(_ bytes: RawSpan) throws(ProtocolError) -> Int {
         var offset: Int = 0
+        let (inFlight, now): (Int, NIODeadline) = (self.outgoing.handshakes.count, self.effects.now)
+        // The messages with which a connection starts have waited already.
+        let isBatched: Bool =
+            self.phase == .running && self.batch.accepts(readOf: bytes.byteCount, inFlight: inFlight, now: now)
+        if !isBatched { self.releaseBatch() }
         while let frame = try FrameScanner.next(in: bytes, from: offset, maximumPacketSize: .max) {
             offset = frame.end
             switch frame.type {
@@ -311,7 +325,12 @@ package struct Splice {
                 let view: PublishView = try PublishView(frame: frame, in: bytes, version: .v5, from: .server)
                 if view.packetID != 0 { self.requests.localPacketID = view.packetID }
                 self.startIfNeeded()
-                self.outgoing.onPublish(view, frame, in: bytes, isPaused: self.isPaused, &self.effects)
+                if isBatched {
+                    self.batch.append(view, frame, in: bytes, inFlight: inFlight, now: now)
+                } else {
+                    self.outgoing.onPublish(view, frame, in: bytes, isPaused: self.isPaused, &self.effects)
+                    self.batch.onSent(inFlight: self.outgoing.handshakes.count, now: now)
+                }
             case .pubRel:
                 let packetID: UInt16 = try SpliceAck(frame, in: bytes, version: .v5).packetID
                 if self.phase == .starting { self.requests.localPacketID = packetID }
@@ -389,6 +408,7 @@ package struct Splice {
                 self.requests.onAcknowledgement(.unsubAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
             case .pingResp:
                 self.keepAlive.onPingResponse()
+                self.compression.onPingResponse()
                 self.outgoing.confirmation.onPingResponse(self.keepAlive.acknowledgedPings, &self.effects)
                 if self.outgoing.trialProbe == .sent(ping: self.keepAlive.acknowledgedPings) {
                     self.outgoing.trialProbe = .unsent
@@ -437,7 +457,7 @@ package struct Splice {
 
     // MARK: Progress
 
-    private var isSweeping: Bool { self.sweep?.isFinished == false }
+    private var isSweeping: Bool { self.sweep?.isFinished == false || self.compression.isPending }
     private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
     private var isActive: Bool { !self.isStopping && self.effects.ending == nil }
     private var acceptsMessages: Bool { self.isActive && !self.incoming.isBlocked }
@@ -483,6 +503,7 @@ package struct Splice {
             self.requests.publishHealthIfDue(&self.outgoing, &self.effects)
         }
         self.requests.continueTrials(isRunning: self.phase == .running, &self.outgoing, &self.effects)
+        if !self.batch.isEmpty { self.releaseBatchIfDue() }
         do throws(ProtocolError) {
             try self.outgoing.sendHeld(isPaused: self.isPaused, &self.effects)
         } catch {
@@ -500,12 +521,25 @@ package struct Splice {
         self.keepAlive.pingIfDue(&self.effects)
         if self.isStopping { self.continueStopping() }
         if self.incoming.isBlocked { self.continueBlocked() }
-        self.coalescing.update(
-            inFlight: self.outgoing.handshakes.count,
-            awaitsLocalAck: self.awaitsLocalAck,
-            now: self.effects.now
-        )
         self.startTimeouts(now: self.effects.now)
+    }
+
+    private mutating func releaseBatch() {
+        self.batch.release(to: &self.outgoing, isPaused: self.isPaused, &self.effects)
+    }
+
+    /// A ping costs as many packets as a batch, so a batch is also sent when a ping is due, and replaces it.
+    private mutating func releaseBatchIfDue() {
+        let (inFlight, now): (Int, NIODeadline) = (self.outgoing.handshakes.count, self.effects.now)
+        let isPingDue: Bool = now >= self.keepAlive.nextPing
+        // Behind messages that are held for another reason, waiting would save nothing.
+        let isBlocked: Bool = self.outgoing.holdsMessages
+        guard isPingDue || isBlocked || self.batch.isDue(inFlight: inFlight, window: self.localWindow, now: now) else {
+            return
+        }
+        self.releaseBatch()
+        guard isPingDue, self.outgoing.handshakes.count > inFlight else { return }
+        self.keepAlive.onPingReplaced(outputEnd: self.effects.remote.end, now: now)
     }
 
     private mutating func startTimeouts(now: NIODeadline) {

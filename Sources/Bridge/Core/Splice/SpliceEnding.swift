@@ -12,6 +12,7 @@ package enum SpliceEnding: Equatable, Sendable, CustomStringConvertible {
     case localQuotaExceeded
     case acknowledgementTimeout
     case keepAliveTimeout
+    case compressionTimeout
     case remoteProtocolError(String)
     case localProtocolError(String)
 
@@ -34,6 +35,8 @@ package enum SpliceEnding: Equatable, Sendable, CustomStringConvertible {
             return "the remote broker did not acknowledge a message within ack-timeout"
         case .keepAliveTimeout:
             return "the remote broker did not respond within keep-alive"
+        case .compressionTimeout:
+            return "the remote broker accepted compression, but did not respond to a compressed packet"
         case .remoteProtocolError(let problem):
             return "the remote broker sent an invalid packet: \(problem)"
         case .localProtocolError(let problem):

@@ -1,3 +1,4 @@
+package import NIOCore
 package import Protocol
 
 /// The results of the two handshakes that precede a splice.
@@ -14,6 +15,9 @@ package struct SpliceSetup: Sendable {
     package var stateQoS: QoS = .atLeastOnce
     package var retainsState: Bool = true
     package var hasHealthWill: Bool = false
+    package var isCompressed: Bool = false
+    /// The shortest round trip of the remote connection's TCP socket. If it is unknown, no message waits for it.
+    package var roundTrip: TimeAmount?
     /// Identifiers to release before any message is sent.
     package var sweep: ReleaseSweep?
     package var fallback: QoSFallback = QoSFallback()

@@ -1,4 +1,5 @@
 import DunlinClient
+import DunlinCompression
 import NIOCore
 import Protocol
 
@@ -29,10 +30,11 @@ final class BridgeEndpoint: ChannelInboundHandler {
     private(set) var error: (any Error)?
     private var context: ChannelHandlerContext?
     private var unread: ByteBuffer?
+    private var stream: ZstdStreamHandler?
     private var isReading: Bool = true
     private var discardsInput: Bool = false
 
-    var socket: RemoteSocket? { self.context.map { RemoteSocket(channel: $0.channel) } }
+    var socket: RemoteSocket? { self.context.map { RemoteSocket(channel: $0.channel, stream: self.stream) } }
     var isWritable: Bool { self.context?.channel.isWritable ?? true }
 
     func takeBytes() -> ByteBuffer? { self.unread.take() }
@@ -80,8 +82,19 @@ final class BridgeEndpoint: ChannelInboundHandler {
     func setReading(_ isReading: Bool) {
         guard isReading != self.isReading else { return }
         self.isReading = isReading
+        if let stream { return stream.setReading(isReading) }
         // This fails only on a closed channel.
         try? self.context?.channel.syncOptions?.setOption(.autoRead, value: isReading)
+    }
+
+    /// Compresses everything that follows the packets that have been sent and taken.
+    func beginCompression(level: Int32) throws {
+        guard let context else { throw ChannelError.ioOnClosedChannel }
+        let input: ByteBuffer = self.unread.take() ?? ByteBuffer()
+        let stream = try ZstdStreamHandler(.bridge, level: level, input: input, isReading: self.isReading)
+        try context.pipeline.syncOperations.addHandler(stream, position: .before(self))
+        try InputProgress.report(on: context.channel)
+        self.stream = stream
     }
 
     /// Closes the channel without further events.

@@ -3,6 +3,8 @@ import DunlinClient
 package import LocalBroker
 package import Logging
 package import NIOCore
+import NIOPosix
+import Protocol
 
 /// Runs one bridge on this node, reconnecting until it is stopped or another node takes its session. A runner cannot be
 /// started again after it has ended.
@@ -55,6 +57,11 @@ package final class BridgeRunner: Sendable {
         self.context.eventLoop.execute { self.shell().retryNow() }
     }
 
+    /// Ends the current pause if it follows a refusal, because the login or a certificate may have been corrected.
+    func retryIfRefused() {
+        self.context.eventLoop.execute { self.shell().retryIfRefused() }
+    }
+
     /// Moves the dead letters to the end of the queue, in the background.
     package func retryDeadLetters() {
         self.context.eventLoop.execute { self.shell().retryDeadLetters() }
@@ -73,11 +80,45 @@ package final class BridgeRunner: Sendable {
     }
 
     /// Whether this node reaches any of the bridge's addresses. Sends no MQTT, so a running bridge is not disturbed.
-    package static func probe(_ plan: BridgePlan, on eventLoop: any EventLoop) async -> Bool {
+    package static func probe(_ plan: BridgePlan, counters: BridgeCounters, on eventLoop: any EventLoop) async -> Bool {
         for server in plan.servers where !Task.isCancelled {
-            if await Self.probe(server, plan.configuration, on: eventLoop) { return true }
+            if await Self.probe(server, plan.configuration, counters, on: eventLoop) { return true }
         }
         return false
+    }
+
+    /// Logs in at the first address that accepts the bridge's credentials, and disconnects. The remote session is kept,
+    /// but a running bridge with the same client identifier is displaced.
+    ///
+    /// - Returns: nil on success, and otherwise the problem of the address that responded best.
+    package static func loginProblem(_ configuration: BridgeConfiguration) async throws -> String? {
+        let plan: BridgePlan = try BridgePlan(configuration)
+        let eventLoop: any EventLoop = MultiThreadedEventLoopGroup.singleton.any()
+        var problem: String?
+        for server in plan.servers {
+            let result: EventLoopPromise<AttemptFailure?> = eventLoop.makePromise()
+            eventLoop.execute {
+                let connect: Connect = RemoteAttempt.login(at: server).connect(
+                    plan.configuration,
+                    forcesCleanStart: false
+                )
+                let handshake = RemoteHandshake(to: server, connect: connect, counters: BridgeCounters(), on: eventLoop)
+                handshake.start(plan.configuration) { outcome in
+                    if case .failed(let failure) = outcome { return result.succeed(failure) }
+                    guard case .accepted(let remote, _) = outcome else { return result.succeed(nil) }
+                    // DISCONNECT without properties can always be encoded.
+                    try? remote.send(.disconnect(Disconnect()), version: connect.version)
+                    remote.close(within: .seconds(1)) { result.succeed(nil) }
+                }
+                result.futureResult.assumeIsolated().whenComplete { _ in handshake.cancel() }
+            }
+            guard let failure: AttemptFailure = try await result.futureResult.get() else { return nil }
+            if problem == nil || failure.isRefusal {
+                problem =
+                    "\(RemoteAttempt.login(at: server).displayAddress): \(failure.text(for: server, configuration))"
+            }
+        }
+        return problem
     }
 
     /// Loads the password, certificates and key as a connection attempt would. Blocks while it reads them.
@@ -88,11 +129,12 @@ package final class BridgeRunner: Sendable {
     private static func probe(
         _ server: ServerAddress,
         _ configuration: BridgeConfiguration,
+        _ counters: BridgeCounters,
         on eventLoop: any EventLoop
     ) async -> Bool {
         let result: EventLoopPromise<Bool> = eventLoop.makePromise()
         eventLoop.execute {
-            let handshake: RemoteHandshake = RemoteHandshake(to: server, connect: nil, on: eventLoop)
+            let handshake = RemoteHandshake(to: server, connect: nil, counters: counters, on: eventLoop)
             handshake.start(configuration) { outcome in
                 if case .reachable = outcome { result.succeed(true) } else { result.succeed(false) }
             }

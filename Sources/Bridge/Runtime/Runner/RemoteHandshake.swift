@@ -23,6 +23,7 @@ final class RemoteHandshake: TransportDelegate {
     private(set) var isConnAckMissing: Bool = false
 
     private let server: ServerAddress
+    private let counters: BridgeCounters
     private let eventLoop: any EventLoop
     private var connect: Connect?
     /// The callback for the outcome; nil once the attempt has finished or was cancelled.
@@ -35,7 +36,8 @@ final class RemoteHandshake: TransportDelegate {
     private var firstFailure: AttemptFailure?
 
     /// - Parameter connect: nil for a probe, which must not take the remote session over.
-    init(to server: ServerAddress, connect: Connect?, on eventLoop: any EventLoop) {
+    init(to server: ServerAddress, connect: Connect?, counters: BridgeCounters, on eventLoop: any EventLoop) {
+        self.counters = counters
         self.server = server
         self.connect = connect
         self.eventLoop = eventLoop
@@ -73,6 +75,10 @@ final class RemoteHandshake: TransportDelegate {
         let preparation: BackgroundWork<(BridgeCredentials, ResolvedAddresses)>? = self.preparation.take()
         preparation?.cancel()
         self.closeSocket()
+    }
+
+    func onSocketConnected(_ channel: any Channel) throws {
+        try channel.pipeline.syncOperations.addHandler(WireMeter(self.counters))
     }
 
     func onTransportReady(_ channel: any Channel) throws {

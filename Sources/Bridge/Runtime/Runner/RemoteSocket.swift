@@ -1,4 +1,5 @@
 import DunlinBridgeCore
+import DunlinCompression
 import NIOCore
 import Support
 
@@ -15,6 +16,9 @@ struct RemoteSocket {
     private static let unsentBytesMax: SocketOptionValue = 8 << 10
 
     let channel: any Channel
+    let stream: ZstdStreamHandler?
+
+    var roundTrip: TimeAmount? { TCPStatus(of: self.channel)?.minimumRoundTrip }
 
     func limitUnsentBytes() {
         let option: ChannelOptions.Types.SocketOption = .tcpOption(NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT))
@@ -25,9 +29,12 @@ struct RemoteSocket {
     /// The socket's acknowledged and queued bytes; nil if the system does not report TCP statistics.
     var state: SocketState? {
         guard let status = TCPStatus(of: self.channel) else { return nil }
+        // Reading the option fails only if the connection has ended.
+        let inPipeline: Int = (try? self.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
         return SocketState(
             acknowledgedBytes: UInt32(truncatingIfNeeded: status.acknowledgedBytes),
-            queuedBytes: status.undeliveredBytes
+            queuedBytes: self.stream?.contentBytes(ofLast: status.undeliveredBytes + inPipeline)
+                ?? status.undeliveredBytes
         )
     }
 }

@@ -116,6 +116,10 @@ final class RunnerShell {
         self.endPause()
     }
 
+    func retryIfRefused() {
+        if case .pausing = self.phase, self.schedule.isRefused { self.endPause() }
+    }
+
     func retryDeadLetters() {
         if case .ended = self.phase { return }
         if case .spliced(let shell) = self.phase {
@@ -199,6 +203,7 @@ final class RunnerShell {
         let handshake: RemoteHandshake = RemoteHandshake(
             to: attempt.server,
             connect: connect,
+            counters: self.context.counters,
             on: self.context.eventLoop
         )
         let start: NIODeadline = .now()
@@ -227,6 +232,10 @@ final class RunnerShell {
     {
         let attempt: RemoteAttempt = self.schedule.attempt
         self.phase = .preparing(remote)
+        if attempt.isCompressed(after: connAck) {
+            // This fails only if the connection has closed or there is no memory. The splice then finds it closed.
+            if (try? remote.beginCompression(level: self.plan.compressionLevel)) == nil { remote.close() }
+        }
         self.schedule.onAccepted()
         self.reporter.update { ($0.address, $0.error, $0.networkFailingSince) = (attempt.displayAddress, nil, nil) }
         switch self.remoteSession.onAccepted(connect, connAck, by: attempt.server) {
@@ -276,6 +285,9 @@ final class RunnerShell {
         setup.stateQoS = attempt.stateQoS
         setup.retainsState = attempt.retainsState
         setup.hasHealthWill = attempt.hasHealthWill
+        setup.isCompressed = attempt.isCompressed(after: connAck)
+        setup.roundTrip = remote.socket?.roundTrip
+        self.reporter.update { [setup] in $0.isCompressed = setup.isCompressed }
         let window: Int = Splice.fullWindow(plan: self.plan, setup: setup)
         let unfinished: UnfinishedExchanges = local.link.unfinishedExchanges(window: window)
         setup.sweep = self.recovery.onConnected(
@@ -400,6 +412,7 @@ final class RunnerShell {
         outcome.hasProgress = shell.hasProgress && !self.memory.suspectsRemote
         outcome.suspectsMessage = self.memory.suspectsMessage && !self.memory.suspectsRemote
         outcome.seeksWitness = self.memory.seeksWitness
+        outcome.isCompressionConfirmed = shell.splice.isCompressionConfirmed
         var text: String = ending.description
         switch ending {
         case .remoteDisconnected(let disconnect):
@@ -407,6 +420,7 @@ final class RunnerShell {
             if disconnect.reason == .sessionTakenOver { self.recovery.onTakenOver() }
         case .remoteClosed:
             if let error = remote.error as? IOError { text += ": \(plainDescription(of: error))" }
+            if let error = remote.error as? any CompressedStreamFailure { text += ": \(error)" }
             if self.schedule.isFlapping { text += "; check the network, and that no other client uses this client-id" }
         default:
             break

@@ -10,6 +10,7 @@
 /// | The *pool* of sessions and retained messages | Up to 4/5 of the mark | New ones are refused. |
 /// | Connections and their queues | From there to 7/8 | `MemoryGovernor` sheds backlogs, then refuses clients. |
 /// | Unfinished large packets | 1/16 of the mark, and half of the free pool | Their senders wait. |
+/// | Compression for bridges that connect | 1/8 of the mark | Further ones use plain MQTT. |
 /// | Held redirections | 1/32 of the mark | Their senders wait. |
 /// | Failover replay | 1/32 of the mark, and half of the free pool | Clients get only the newest messages. |
 ///
@@ -36,6 +37,8 @@ struct MemoryBudget: Sendable {
     /// The resident memory of an adopted offline session with one subscription. It includes the gaps that the failover
     /// has left in the heap, and so exceeds that of a session that was created here.
     private static let sessionBytes: Int = 2048
+    /// The resident memory of a connection's two zstd streams, once both have filled their windows.
+    private static let compressionBytes: Int = 256 << 10
     /// The default of `BrokerConfiguration.maximumSessions`.
     static let sessionCountMax: Int = BrokerConfiguration().maximumSessions
 
@@ -77,6 +80,8 @@ struct MemoryBudget: Sendable {
 
     /// The memory for all large packets that have not yet arrived completely.
     func receiveBytes(spare: Int) -> Int { self.markBytes == 0 ? .max : self.markBytes / 16 + spare }
+
+    var compressedConnectionCount: Int { self.markBytes == 0 ? .max : self.markBytes / 8 / Self.compressionBytes }
 
     /// The memory for all messages that are held until it is known where their sessions are.
     var redirectionBytes: Int { self.markBytes == 0 ? .max : self.markBytes / 32 }

@@ -46,6 +46,9 @@ extension Connection {
             wantsResponseInformation: connect.properties.requestResponseInformation ?? false,
             isBridge: connect.isBridge
         )
+        if !connect.properties.userProperties.isEmpty {
+            self.connect.offersCompression = shared.compressionOffers.isOffered(in: connect.properties.userProperties)
+        }
         let aliases = min(connect.properties.topicAliasMaximum ?? 0, shared.configuration.outboundTopicAliasMaximum)
         self.topics.useOutboundAliases(count: Int(aliases))
         self.maximumPacketSize = connect.properties.maximumPacketSize.map(Int.init) ?? .max
@@ -190,6 +193,8 @@ extension Connection {
         if self.connect.grantedSessionExpiry != self.connect.requestedSessionExpiry {
             connAck.properties.sessionExpiryInterval = self.connect.grantedSessionExpiry
         }
+        let compression = self.connect.offersCompression ? ConnectionCompression(on: self.shard) : nil
+        if let compression { connAck.properties.userProperties = [compression.property] }
         guard self.appendIfAccepted({ self.encode(.connAck(connAck), into: &$0) }) else {
             // Close without sending a reason, because DISCONNECT must not precede CONNACK.
             self.shard.statistics.connectionsRefused += 1
@@ -203,6 +208,10 @@ extension Connection {
             self.closeAfterFlush()
             return
         }
+        guard let compression else { return }
+        self.compression = compression
+        // This fails only if the socket has closed, or if there is no memory.
+        if (try? compression.begin(on: self)) == nil { self.context?.close(promise: nil) }
     }
 }
 
@@ -222,6 +231,7 @@ struct AcceptedConnect {
     var wantsResponseInformation = false
     /// The client is an MQTT bridge, so its subscriptions have No Local and Retain As Published.
     var isBridge = false
+    var offersCompression: Bool = false
     /// How many QoS 2 messages of the client may be unreleased, including those of earlier connections. In MQTT 3 there
     /// is no limit but the number of identifiers. [MQTT-3.3.4-7]
     var receivedLimit: Int = .max

@@ -148,7 +148,7 @@ extension Connection {
         guard buffer.readableBytes > Self.pipelinePieceBytes else {
             self.traceSent(buffer, buffer.readableBytes)
             self.onTaken(buffer.readableBytes)
-            if self.listener.tls != nil { self.writeAllButLastPacket(of: &buffer, context) }
+            if self.listener.tls != nil, self.compression == nil { self.writeAllButLastPacket(of: &buffer, context) }
             self.outbound.onFullyWritten()
             context.writeAndFlush(self.wrapOutboundOut(buffer), promise: nil)
             return

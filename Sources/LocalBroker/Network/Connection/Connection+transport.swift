@@ -70,6 +70,8 @@ extension Connection {
                 return TransportError(text: "\(error)", counter: \.webSocketFailures, level: .warning)
             }
             return TransportError(text: "\(error)", counter: \.webSocketFailures)
+        case let error as any CompressedStreamFailure:
+            return TransportError(text: "\(error)", counter: \.protocolErrors)
         case let error as ProxyHeaderError:
             return TransportError(text: "\(error)", counter: \.proxyHeaderFailures)
         default:
@@ -90,7 +92,7 @@ extension Connection {
         guard !self.isStalled, !self.inbound.isWaitingForMemory,
             let descriptor: CInt = self.context.flatMap(Self.descriptor(of:))
         else { return false }
-        return DirectSocket.isReadable(descriptor)
+        return self.compression?.stream?.hasInput == true || DirectSocket.isReadable(descriptor)
     }
 
     /// Nil for transports other than TCP.
@@ -105,6 +107,11 @@ extension Connection {
         // This fails only if the connection has ended.
         let inPipeline = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
         state.undelivered += inPipeline
+        if let stream = self.compression?.stream {
+            let content: Int = stream.contentBytes(ofLast: state.undelivered)
+            state.outOfOrder = state.outOfOrder * content / max(1, state.undelivered)
+            state.undelivered = content
+        }
         return state
     }
 

@@ -55,6 +55,10 @@ final class Connection: ChannelInboundHandler {
     /// The shard's `Delivery`, cached here because every message needs it.
     let delivery: Delivery
     let listener: ListenerContext
+    /// Whether the socket's reads arrive here without passing another handler.
+    @exclusivity(unchecked) private var isBare: Bool
+    /// Nil unless the client is a bridge whose offer of compression was accepted.
+    var compression: ConnectionCompression?
     private(set) var id: UInt64 = 0
     var remote = RemoteEndpoint(nil)
     var will: StoredWill?
@@ -99,6 +103,7 @@ final class Connection: ChannelInboundHandler {
         self.shard = shard
         self.delivery = shard.delivery
         self.listener = listener
+        self.isBare = listener.isBare
         self.isBridgeLink = listener.bridgeName != nil
         self.topics = ClientTopics(mountPoint: listener.mountPoint)
         self.checksMessages = listener.checksMessages
@@ -135,8 +140,11 @@ final class Connection: ChannelInboundHandler {
     func handlerRemoved(context: ChannelHandlerContext) {
         self.announceEndAtVirtualAddress()
         self.leave()
-        self.context = nil
+        (self.context, self.compression) = (nil, nil)
     }
+
+    /// Stops bypassing the pipeline, because it has gained a handler.
+    func usePipeline() { (self.descriptor, self.isBare) = (-1, false) }
 
     func channelInactive(context: ChannelHandlerContext) {
         self.descriptor = -1
@@ -167,7 +175,7 @@ final class Connection: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let buffer = self.unwrapInboundIn(data)
-        let isBare: Bool = self.listener.isBare
+        let isBare: Bool = self.isBare
         self.shard.beginTick()
         if isBare {
             self.inbound.onRead(into: buffer)
@@ -305,6 +313,7 @@ final class Connection: ChannelInboundHandler {
 
     func setReading(_ isReading: Bool) {
         guard self.inbound.setReading(isReading) else { return }
+        if let stream = self.compression?.stream { return stream.setReading(isReading) }
         // This fails only if the channel is closed already.
         try? self.context?.channel.syncOptions?.setOption(.autoRead, value: isReading)
     }

@@ -16,7 +16,7 @@ struct ReceiveBuffer {
     /// The first buffer that NIO reads into. While it is held here, NIO asks for the shard's buffer instead: see
     /// `ReadBufferPool`.
     private var firstBuffer: ByteBuffer?
-    private var isReading: Bool = true
+    private(set) var isReading: Bool = true
 
     init(packetSizeMax: Int) {
         self.packetSizeMax = packetSizeMax

@@ -79,6 +79,7 @@ final class BrokerShared: Sendable {
     /// Authenticates and authorizes clients.
     let access: AccessControl
     let admission: Admission
+    let compressionOffers: CompressionOffers = CompressionOffers()
     let isAcceptingClients = Atomic(true)
     let events = EventReaders()
     let clientEvents: ClientEventPublisher = ClientEventPublisher()

@@ -4,7 +4,7 @@ import { alertCard, watchAlerts } from "./alerts.js";
 import { act, ask } from "./api.js";
 import { nodeLink } from "./cluster.js";
 import { fill, h } from "./dom.js";
-import { age, bytes, count, plural } from "./format.js";
+import { age, billed, bytes, count, plural } from "./format.js";
 import { queueLink } from "./listing.js";
 import { dataTable } from "./table.js";
 import { badge, card, emptyState, missingNotes, pageHeader, stat, stats } from "./ui.js";
@@ -21,6 +21,9 @@ export const texts = {
   received: "Received",
   rejected: "Rejected",
   dropped: "Dropped",
+  wire: "On the wire",
+  monthly: (number) => `${billed(number)} in 30 days`,
+  compressed: "compressed",
   share: (part, all) => `${part} of ${all}`,
   counters: "Rejected messages could not be accepted by their destination; queued ones are kept as dead letters. Dropped messages were discarded before they were sent. Counters reset when a node restarts.",
   none: "No bridges",
@@ -39,8 +42,9 @@ function stateBadge({ state, error }) {
 }
 
 export function bridgeTable() {
-  const remote = ({ address, error }) => h("div", {}, h("span", { class: "mono" }, address ?? "–"), error && h("div", { class: "weak small" }, error));
+  const remote = ({ address, compressed, error }) => h("div", {}, h("span", { class: "mono" }, address ?? "–"), compressed && h("div", { class: "weak small" }, texts.compressed), error && h("div", { class: "weak small" }, error));
   const backlog = (bridge) => queueLink(`$bridge/${bridge.name}`, count(bridge.queued_messages), h("span", { class: "weak" }, ` (${bytes(bridge.queued_bytes)})`));
+  const wire = (bridge) => h("div", {}, billed(bridge.wire_bytes), bridge.bytes_per_month != null && h("div", { class: "weak small" }, texts.monthly(bridge.bytes_per_month)));
   const counter = (name) => ({ heading: texts[name], class: "number", value: (bridge) => bridge[name], cell: (bridge) => count(bridge[name]) });
   const columns = [
     { heading: words.name, class: "short", value: ({ name }) => name, cell: ({ name }) => h("strong", {}, name) },
@@ -49,6 +53,7 @@ export function bridgeTable() {
     { heading: texts.address, value: ({ address }) => address ?? "", cell: remote },
     { heading: texts.backlog, class: "number", value: (bridge) => bridge.queued_messages, cell: backlog },
     ...["sent", "received", "rejected", "dropped"].map(counter),
+    { heading: texts.wire, class: "number", value: (bridge) => bridge.wire_bytes ?? 0, cell: wire },
   ];
   return dataTable(texts.title, columns, { empty: texts.none });
 }

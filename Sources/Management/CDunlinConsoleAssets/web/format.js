@@ -19,6 +19,13 @@ export function bytes(number) {
   return `${amount(value)} ${units[unit]}`;
 }
 
+// Carriers bill in decimal units.
+export function billed(number) {
+  if (number == null) return "–";
+  const [unit, size] = number < 1e6 ? ["kB", 1e3] : number < 1e9 ? ["MB", 1e6] : ["GB", 1e9];
+  return `${(number / size).toFixed(1)} ${unit}`;
+}
+
 export const bytesASecond = (number) => `${bytes(number)}/${words.units.second}`;
 
 export function duration(seconds) {

@@ -4,7 +4,9 @@ import DunlinControl
 struct BridgeMetrics: Sendable {
     var items: [BridgesRequest.Item]
 
-    var all: [Metric] { [self.connected, self.queuedMessages, self.deadLetters, self.messages] }
+    var all: [Metric] {
+        [self.connected, self.queuedMessages, self.deadLetters, self.messages, self.wireBytes, self.monthlyBytes]
+    }
 
     /// Omits orphaned bridges and standbys without queued messages, so that 0 always means an outage. A Prometheus
     /// alert then need not aggregate over nodes. Aggregation would let one gateway hide the outage of another whose
@@ -32,6 +34,18 @@ struct BridgeMetrics: Sendable {
         let series: [(String, Int)] = self.items.map { ($0.name, $0.deadLetters ?? 0) }
         let help: String = "Rejected messages of a bridge that this node keeps until they are retried or purged."
         return Metric(.gauge, "dunlin_bridge_dead_letters", help, by: "bridge", series)
+    }
+
+    private var wireBytes: Metric {
+        let series: [(String, Int)] = self.items.map { ($0.name, $0.wireBytes ?? 0) }
+        let help: String = "IP bytes that a bridge has sent and received on this node."
+        return Metric(.counter, "dunlin_bridge_wire_bytes_total", help, by: "bridge", series)
+    }
+
+    private var monthlyBytes: Metric {
+        let series: [(String, Int)] = self.items.compactMap { item in item.bytesPerMonth.map { (item.name, $0) } }
+        let help: String = "What the recent IP bytes of a bridge that this node runs come to in 30 days."
+        return Metric(.gauge, "dunlin_bridge_monthly_bytes", help, by: "bridge", series)
     }
 
     private var messages: Metric {

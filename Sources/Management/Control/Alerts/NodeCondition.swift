@@ -312,7 +312,10 @@ struct NodeCondition: Sendable {
                 peer.name,
                 "Node \(self.name) has no link to \(other)\(reason).",
                 self.misaddressedSeeds.first { $0.name == peer.name }.map(Self.advice)
-                    ?? "Check that the link port is reachable at its --advertise address, and that keys and certificates match."
+                    ?? """
+                    Check that the link port is reachable at its --advertise address, and that keys and certificates \
+                    match. Connect a site behind NAT or a metered link with a bridge instead.
+                    """
             )
         } else if peer.state == .connected, !peer.inSync, isSettled {
             report(

@@ -5,16 +5,26 @@ enum BridgeText {
     /// A heading and one row per bridge.
     static func rows(_ items: [BridgesRequest.Item]) -> [[String]] {
         let heading: [String] = [
-            "name", "node", "state", "queued", "size", "sent", "received", "rejected", "dropped", "address",
+            "name", "node", "state", "queued", "size", "sent", "received", "rejected", "dropped", "wire", "30 days",
+            "address",
         ]
         let rows: [[String]] = items.map { (item: BridgesRequest.Item) -> [String] in
             [
                 item.name.escaped, item.node.escaped, item.state.rawValue, "\(item.queuedMessages)",
                 StatusText.bytes(item.queuedBytes), "\(item.sent)", "\(item.received)", "\(item.rejected)",
-                "\(item.dropped)", item.address?.escaped ?? "-",
+                "\(item.dropped)", Self.billed(item.wireBytes), Self.billed(item.bytesPerMonth),
+                (item.address?.escaped ?? "-") + (item.isCompressed == true ? " (compressed)" : ""),
             ]
         }
         return [heading] + rows
+    }
+
+    /// Formats bytes in the decimal units in which carriers bill them.
+    static func billed(_ bytes: Int?) -> String {
+        guard let bytes else { return "-" }
+        let (unit, size): (String, Int) =
+            bytes < 1_000_000 ? ("kB", 1000) : bytes < 1_000_000_000 ? ("MB", 1_000_000) : ("GB", 1_000_000_000)
+        return "\(bytes / size).\(bytes % size * 10 / size) \(unit)"
     }
 
     /// One line for each bridge that needs attention.

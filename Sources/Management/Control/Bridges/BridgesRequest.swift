@@ -29,6 +29,13 @@ package struct BridgesRequest: ControlRequest {
         package var dropped: UInt64
         /// Nil from a release without dead letters.
         package var deadLetters: Int?
+        /// Whether the connection is compressed; nil unless the node is connected.
+        package var isCompressed: Bool?
+        /// The IP bytes in both directions. This field and the next two are nil from release 0.7.0.
+        package var wireBytes: Int?
+        /// Nil unless the node has run the bridge for long enough.
+        package var bytesPerMonth: Int?
+        package var healthTopic: String?
         /// Identifies the settings; nil for an orphan. This field and the next are only sent between nodes.
         package var fingerprint: String?
         package var holdsSession: Bool?
@@ -70,6 +77,10 @@ package struct BridgesRequest: ControlRequest {
             case queuedMessages = "queued_messages"
             case queuedBytes = "queued_bytes"
             case deadLetters = "dead_letters"
+            case isCompressed = "compressed"
+            case wireBytes = "wire_bytes"
+            case bytesPerMonth = "bytes_per_month"
+            case healthTopic = "health_topic"
             case holdsSession = "holds_session"
         }
 

@@ -52,6 +52,14 @@ struct BridgeKey: Sendable {
         Self.toggle("try-private", \.triesBridgeProtocol),
         Self.seconds("keep-alive", \.keepAliveSeconds),
         Self.seconds("session-expiry", \.sessionExpirySeconds),
+        Self.toggle("compression", \.usesCompression),
+        Self.scalar(
+            "batch-time",
+            \.batchTime,
+            valid: "a whole number of seconds, such as 10",
+            parse: { TimeValue.seconds($0).map { Swift.Duration.seconds($0) } },
+            format: { "\($0.components.seconds)" }
+        ),
         Self.size("queue-size", \.queueBytes),
         Self.keyword("queue-full", \.queueFull),
         Self.limit("queue-age", \.queueAgeSeconds, valid: "a number of seconds, or unlimited, such as 86400 or 7d") {

@@ -106,12 +106,16 @@ struct BridgeSection {
         var exceptions: [String] = []
         for (keyNode, value) in mapping {
             guard let name: String = self.text(keyNode, place) else { continue }
-            if ["topics", "as", "qos"].contains(name) {
+            if ["topics", "as", "qos", "urgent"].contains(name) {
                 values[name] = self.text(value, "\(place).\(name)")
             } else if name == "except" {
                 exceptions = (value.sequence ?? [value]).compactMap { self.text($0, "\(place).except") }
             } else {
-                self.report(keyNode, place, "unknown key \(name); a rule has the keys topics, except, as and qos")
+                self.report(
+                    keyNode,
+                    place,
+                    "unknown key \(name); a rule has the keys topics, except, as, qos and urgent"
+                )
             }
         }
         guard self.problems.count == earlierProblems else { return nil }
@@ -124,7 +128,14 @@ struct BridgeSection {
             self.report(node, "\(place).qos", "'\(level)' is not valid; expected 0, 1 or 2")
             return nil
         }
-        return BridgeRule(topics, except: exceptions, as: values["as"], qos: qos)
+        let urgency: String = values["urgent"] ?? "false"
+        guard let isUrgent: Bool = SettingLayer.boolean(urgency) else {
+            self.report(node, "\(place).urgent", "'\(urgency)' is not valid; expected true or false")
+            return nil
+        }
+        var rule: BridgeRule = BridgeRule(topics, except: exceptions, as: values["as"], qos: qos)
+        rule.isUrgent = isUrgent
+        return rule
     }
 
     /// Returns a scalar's text, or reports why there is none. The report never quotes it, as it may be a password.

@@ -33,6 +33,7 @@ enum BridgeYAML {
         if !rule.except.isEmpty { options += ", except: [\(rule.except.map(Self.scalar).joined(separator: ", "))]" }
         if let destination: String = rule.destination { options += ", as: \(Self.scalar(destination))" }
         if rule.qos != .atLeastOnce { options += ", qos: \(rule.qos.rawValue)" }
+        if rule.isUrgent { options += ", urgent: true" }
         return options.isEmpty ? Self.scalar(rule.topics) : "{topics: \(Self.scalar(rule.topics))\(options)}"
     }
 

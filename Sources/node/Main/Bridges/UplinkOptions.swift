@@ -28,6 +28,14 @@ struct UplinkOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Topics to send to the remote broker. Repeatable.", valueName: "filter"))
     var uplinkOut: [String] = []
 
+    @Option(
+        help: ArgumentHelp(
+            "Topics to send to the remote broker at once, without a batch. Repeatable.",
+            valueName: "filter"
+        )
+    )
+    var uplinkUrgent: [String] = []
+
     @Option(help: ArgumentHelp("Topics to receive from the remote broker. Repeatable.", valueName: "filter"))
     var uplinkIn: [String] = []
 
@@ -63,6 +71,15 @@ struct UplinkOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Private key for --uplink-tls-cert (PEM).", valueName: "file"))
     var uplinkTlsKey: FilePath?
 
+    @Option(help: ArgumentHelp("Delay that the uplink may add to a message to save bytes.", valueName: "seconds"))
+    var uplinkBatchTime: Seconds<Int> = Seconds(0)
+
+    @Option(help: ArgumentHelp("Keep alive of the uplink; 0 for none.", valueName: "seconds"))
+    var uplinkKeepAlive: Seconds<Int> = Seconds(60)
+
+    @Flag(inversion: .prefixedNo, help: "Compress the uplink if the remote broker is a Dunlin node.")
+    var uplinkCompression: Bool = true
+
     var configuration: BridgeConfiguration {
         var bridge: BridgeConfiguration = BridgeConfiguration(
             name: Self.bridgeName,
@@ -70,8 +87,10 @@ struct UplinkOptions: ParsableArguments {
             clientID: self.uplinkClientId ?? ""
         )
         let prefix: String = self.uplinkPrefix ?? ""
-        for filter in self.uplinkOut {
-            bridge.outgoing.append(BridgeRule(filter, as: prefix.isEmpty ? nil : prefix + filter))
+        for filter in self.uplinkOut + self.uplinkUrgent.filter({ !self.uplinkOut.contains($0) }) {
+            var rule: BridgeRule = BridgeRule(filter, as: prefix.isEmpty ? nil : prefix + filter)
+            rule.isUrgent = self.uplinkUrgent.contains(filter)
+            bridge.outgoing.append(rule)
         }
         for filter in self.uplinkIn {
             bridge.incoming.append(BridgeRule(prefix + filter, as: prefix.isEmpty ? nil : filter))
@@ -83,6 +102,9 @@ struct UplinkOptions: ParsableArguments {
         bridge.caFile = self.uplinkTlsCa?.path
         bridge.certificateFile = self.uplinkTlsCert?.path
         bridge.privateKeyFile = self.uplinkTlsKey?.path
+        bridge.batchTime = .seconds(self.uplinkBatchTime.value)
+        bridge.keepAliveSeconds = self.uplinkKeepAlive.value
+        bridge.usesCompression = self.uplinkCompression
         return bridge
     }
 
@@ -91,7 +113,7 @@ struct UplinkOptions: ParsableArguments {
         var missing: [String] = []
         if self.uplinkTo.isEmpty { missing.append("uplink-to, such as mqtts://hq.example.org") }
         if self.uplinkClientId == nil { missing.append("uplink-client-id, such as gateway-7") }
-        if self.uplinkOut.isEmpty, self.uplinkIn.isEmpty, self.uplinkHealthTopic == nil {
+        if self.uplinkOut.isEmpty, self.uplinkUrgent.isEmpty, self.uplinkIn.isEmpty, self.uplinkHealthTopic == nil {
             missing.append("uplink-out or uplink-in, such as 'plant/#'")
         }
         return missing

@@ -1,3 +1,4 @@
+import DunlinCompression
 import NIOCore
 import TestSupport
 import Testing
@@ -23,7 +24,7 @@ struct ParallelCompressionTests {
 
     private func compress(_ sizes: [Int], _ generator: inout SplitMix64) throws -> (raw: ByteBuffer, wire: ByteBuffer) {
         try ManualWorkers.with { manual in
-            let compressor = ParallelCompressor(stream: try ZstdCompressor(), workers: manual.workers) {}
+            let compressor = ParallelCompressor(stream: try LinkCompressor(), workers: manual.workers) {}
             var raw = ByteBuffer()
             var wire = ByteBuffer()
             for size in sizes {
@@ -90,7 +91,7 @@ struct ParallelCompressionTests {
         var generator = SplitMix64(seed: 1)
         let raw = self.piece(300_000, &generator)
         var wire = ByteBuffer()
-        try ZstdCompressor().compress(raw, flush: true, into: &wire)
+        try LinkCompressor().compress(raw, flush: true, into: &wire)
         #expect(try self.decompress(wire, isParallel: true, &generator) == raw)
     }
 
@@ -145,7 +146,7 @@ struct ParallelCompressionTests {
     func bounded(isStream: Bool) throws {
         let zeros = ByteBuffer(repeating: 0, count: ZstdSegmentCodec.bytesMax)
         let segment = try self.segment(zeros)
-        let stream = try ZstdCompressor()
+        let stream = try LinkCompressor()
         var wire = segment
         for _ in 1..<32 {
             if isStream {
@@ -155,7 +156,7 @@ struct ParallelCompressionTests {
             }
         }
         try ManualWorkers.with { manual in
-            let plain = try ZstdDecompressor()
+            let plain = try LinkDecompressor()
             let decompressor = ParallelDecompressor(stream: plain, workers: manual.workers) {}
             var output = ByteBuffer()
             let before = wire.readableBytes

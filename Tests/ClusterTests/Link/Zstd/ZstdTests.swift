@@ -1,3 +1,4 @@
+import DunlinCompression
 import NIOCore
 import TestSupport
 import Testing
@@ -8,8 +9,8 @@ import Testing
 @Suite("The compressed stream")
 struct ZstdTests {
     private func roundTrip(_ pieces: [ByteBuffer], flushEvery: Int) throws -> (bytes: Int, output: ByteBuffer) {
-        let compressor = try ZstdCompressor()
-        let decompressor = try ZstdDecompressor()
+        let compressor = try LinkCompressor()
+        let decompressor = try LinkDecompressor()
         var output = ByteBuffer()
         var bytes = 0
         var wire = ByteBuffer()
@@ -60,8 +61,8 @@ struct ZstdTests {
 
     @Test("the zstd decompressor expands highly compressed input in bounded portions")
     func bombs() throws {
-        let compressor = try ZstdCompressor()
-        let decompressor = try ZstdDecompressor()
+        let compressor = try LinkCompressor()
+        let decompressor = try LinkDecompressor()
         var wire = ByteBuffer()
         let zeros = ByteBuffer(repeating: 0, count: 64 << 20)
         try compressor.compress(zeros, flush: true, into: &wire)
@@ -82,7 +83,7 @@ struct ZstdTests {
         // A frame header that asks for 1 MiB: magic, no flags, window descriptor with exponent 10.
         var wire = ByteBuffer(bytes: [0x28, 0xB5, 0x2F, 0xFD, 0x00, 10 << 3, 0x01, 0x00, 0x00])
         var output = ByteBuffer()
-        let decompressor = try ZstdDecompressor()
+        let decompressor = try LinkDecompressor()
         #expect(throws: LinkError.self) {
             try decompressor.decompress(&wire, into: &output, outputBytesMax: 65_536)
         }
@@ -95,7 +96,7 @@ struct ZstdTests {
         var records = ByteBuffer()
         for _ in 0..<20 { telemetry.append(qos: 1, to: &records) }
         var good = ByteBuffer()
-        try ZstdCompressor().compress(records, flush: true, into: &good)
+        try LinkCompressor().compress(records, flush: true, into: &good)
         for _ in 0..<(fuzzInputs / 10) {
             var wire = good
             for _ in 0..<Int.random(in: 1...3, using: &generator) {
@@ -103,7 +104,7 @@ struct ZstdTests {
                 wire.setInteger(UInt8.random(in: 0...255, using: &generator), at: index)
             }
             var output = ByteBuffer()
-            let decompressor = try ZstdDecompressor()
+            let decompressor = try LinkDecompressor()
             do throws(LinkError) {
                 _ = try decompressor.decompress(&wire, into: &output, outputBytesMax: 1 << 20)
             } catch {

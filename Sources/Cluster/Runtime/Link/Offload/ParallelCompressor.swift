@@ -1,4 +1,5 @@
 import DunlinClusterCore
+import DunlinCompression
 import LocalBroker
 import NIOCore
 
@@ -10,7 +11,7 @@ final class ParallelCompressor {
     /// Small enough that the output buffer of an incompressible segment does not exceed 64 KiB.
     private static let segmentBytes: Int = 63 << 10
 
-    private let stream: ZstdCompressor
+    private let stream: LinkCompressor
     private let loop: any EventLoop
     private let jobs: OrderedJobs<Result<ByteBuffer, LinkError>>
     private var policy: SegmentPolicy
@@ -18,7 +19,7 @@ final class ParallelCompressor {
     private var isStreamOpen: Bool = false
 
     /// - Parameter onReady: called when `collect` has more output.
-    init(stream: ZstdCompressor, workers: LinkWorkers, onReady: @escaping () -> Void) {
+    init(stream: LinkCompressor, workers: LinkWorkers, onReady: @escaping () -> Void) {
         self.stream = stream
         self.loop = workers.loop
         self.jobs = OrderedJobs(workers: workers, onReady: onReady)

@@ -1,4 +1,5 @@
 import DunlinClusterCore
+import DunlinCompression
 import LocalBroker
 import NIOCore
 
@@ -6,11 +7,11 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class ParallelDecompressor {
-    private let stream: ZstdDecompressor
+    private let stream: LinkDecompressor
     private let jobs: OrderedJobs<Result<ByteBuffer, LinkError>>
 
     /// - Parameter onReady: called when `decompress` has more output.
-    init(stream: ZstdDecompressor, workers: LinkWorkers, onReady: @escaping () -> Void) {
+    init(stream: LinkDecompressor, workers: LinkWorkers, onReady: @escaping () -> Void) {
         self.stream = stream
         self.jobs = OrderedJobs(workers: workers, onReady: onReady)
     }
@@ -18,7 +19,7 @@ final class ParallelDecompressor {
     var isEmpty: Bool { self.jobs.isEmpty }
     var isFull: Bool { self.jobs.isFull }
 
-    /// Like `ZstdDecompressor.decompress`, but leaves an incomplete segment in `input`.
+    /// Like `LinkDecompressor.decompress`, but leaves an incomplete segment in `input`.
     ///
     /// - Returns: whether another call may yield more output now.
     func decompress(

@@ -1,4 +1,5 @@
 import DunlinClusterCore
+import DunlinCompression
 import NIOCore
 import NIOSSL
 import Support
@@ -57,7 +58,7 @@ extension LinkHub {
     /// offered.
     ///
     /// - Returns: the compressor for everything that follows on the connection; nil for no compression.
-    func accept(_ response: LinkHelloResponse, of name: String, epoch: UInt64) throws(LinkError) -> ZstdCompressor? {
+    func accept(_ response: LinkHelloResponse, of name: String, epoch: UInt64) throws(LinkError) -> LinkCompressor? {
         guard response.name == name, response.epoch == epoch else {
             throw LinkError(.malformed, "the response came from a different node")
         }
@@ -68,7 +69,7 @@ extension LinkHub {
         guard let level = self.configuration.compressionLevel else {
             throw LinkError(.malformed, "the compression method was not offered")
         }
-        return try ZstdCompressor(level: level)
+        return try LinkCompressor(level: level)
     }
 }
 

@@ -1,4 +1,5 @@
 import DunlinClusterCore
+import DunlinCompression
 import LocalBroker
 import NIOCore
 
@@ -10,7 +11,7 @@ struct LinkInput {
 
     var decoder: LinkFrameDecoder = LinkFrameDecoder(frameBytesMax: LinkProtocol.helloBytesMax)
     var matcher: ParallelMatcher?
-    private var stream: ZstdDecompressor?
+    private var stream: LinkDecompressor?
     private var parallel: ParallelDecompressor?
     /// Bytes that are not decompressed yet.
     private var received: ByteBuffer = ByteBuffer()
@@ -22,7 +23,7 @@ struct LinkInput {
 
     /// - Parameter onReady: called when another loop has produced output.
     mutating func startDecompressing(workers: LinkWorkers?, onReady: @escaping () -> Void) throws(LinkError) {
-        let stream = try ZstdDecompressor()
+        let stream = try LinkDecompressor()
         self.stream = stream
         guard let workers else { return }
         self.parallel = ParallelDecompressor(stream: stream, workers: workers, onReady: onReady)

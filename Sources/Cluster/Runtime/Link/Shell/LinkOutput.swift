@@ -1,4 +1,5 @@
 import DunlinClusterCore
+import DunlinCompression
 import NIOCore
 
 /// Encodes the frames of one connection, compresses them if agreed, and gathers them into few writes.
@@ -11,7 +12,7 @@ final class LinkOutput {
     private static let copyBytesMax = 16 << 10
 
     private let channel: any Channel
-    private let compressor: ZstdCompressor?
+    private let compressor: LinkCompressor?
     /// Wraps `compressor` if other loops can help.
     private var parallel: ParallelCompressor?
     private var gathered = ByteBuffer()
@@ -21,7 +22,7 @@ final class LinkOutput {
     private(set) var bytesRaw: UInt64 = 0
     private(set) var bytesSent: UInt64 = 0
 
-    init(channel: any Channel, compressor: ZstdCompressor?) {
+    init(channel: any Channel, compressor: LinkCompressor?) {
         self.channel = channel
         self.compressor = compressor
     }

@@ -1,5 +1,6 @@
 import CZstd
 import DunlinClusterCore
+import DunlinCompression
 import NIOCore
 
 /// Compresses and decompresses *segments*: complete zstd frames that state their size and depend on no earlier data.
@@ -11,12 +12,12 @@ final class ZstdSegmentCodec {
         case segment(compressedBytes: Int, bytes: Int)
         /// More input is needed.
         case incomplete
-        /// The input is not a segment, or is corrupt, and must go to `ZstdDecompressor`.
+        /// The input is not a segment, or is corrupt, and must go to `LinkDecompressor`.
         case stream
     }
 
     /// The uncompressed size of the largest segment, which equals the window of a stream.
-    static let bytesMax: Int = 1 << Int(ZstdCompressor.windowLog)
+    static let bytesMax: Int = 1 << Int(LinkCompressor.windowLog)
 
     private var compression: OpaquePointer?
     private var decompression: OpaquePointer?

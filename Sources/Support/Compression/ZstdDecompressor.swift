@@ -1,26 +1,25 @@
 import CZstd
-package import DunlinClusterCore
 package import NIOCore
 
 /// The receiving end of a zstd stream that lasts as long as its connection. A few hostile bytes can expand to
 /// gigabytes, so the window is bounded, and the caller bounds the output of each call.
 ///
-/// Owned by the link's event loop.
-package final class ZstdDecompressor {
-    /// The largest window a peer may ask for, as a power of two: 256 KiB, twice what this release uses.
-    package static let windowLogMax: Int32 = 18
-
+/// Owned by its connection's event loop.
+package final class ZstdDecompressor<Failure: CompressionFailure> {
     private let context: OpaquePointer
     /// The output buffer was full, so the library may have more. It must be called again, even without new input.
-    private(set) var mayHoldOutput = false
+    package private(set) var mayHoldOutput = false
     /// The next input byte starts a zstd frame.
-    private(set) var isBetweenFrames: Bool = true
+    package private(set) var isBetweenFrames: Bool = true
 
-    package init() throws(LinkError) {
-        guard let context = ZSTD_createDCtx() else { throw LinkError(.compression, "cannot allocate a zstd context") }
+    /// - Parameter windowLogMax: the largest window that the sender may ask for, as a power of two.
+    package init(windowLogMax: Int32) throws(Failure) {
+        guard let context = ZSTD_createDCtx() else {
+            throw Failure(compressionProblem: "cannot allocate a zstd context")
+        }
         self.context = context
-        guard ZSTD_isError(ZSTD_DCtx_setParameter(context, ZSTD_d_windowLogMax, Self.windowLogMax)) == 0 else {
-            throw LinkError(.compression, "zstd rejected the window limit")
+        guard ZSTD_isError(ZSTD_DCtx_setParameter(context, ZSTD_d_windowLogMax, windowLogMax)) == 0 else {
+            throw Failure(compressionProblem: "zstd rejected the window limit")
         }
     }
 
@@ -36,7 +35,7 @@ package final class ZstdDecompressor {
         _ input: inout ByteBuffer,
         into output: inout ByteBuffer,
         outputBytesMax: Int
-    ) throws(LinkError) -> Bool {
+    ) throws(Failure) -> Bool {
         var made = 0
         while input.readableBytes > 0 || self.mayHoldOutput {
             if made >= outputBytesMax { return true }
@@ -50,7 +49,7 @@ package final class ZstdDecompressor {
         _ input: inout ByteBuffer,
         into output: inout ByteBuffer,
         room: Int
-    ) throws(LinkError) -> Int {
+    ) throws(Failure) -> Int {
         var result = 0
         var consumed = 0
         var made = 0
@@ -67,10 +66,10 @@ package final class ZstdDecompressor {
             consumed = inBuffer.pos
         }
         guard ZSTD_isError(result) == 0 else {
-            throw LinkError(.compression, String(cString: ZSTD_getErrorName(result)))
+            throw Failure(compressionProblem: String(cString: ZSTD_getErrorName(result)))
         }
         guard consumed > 0 || made > 0 || self.mayHoldOutput else {
-            throw LinkError(.compression, "decompression made no progress")
+            throw Failure(compressionProblem: "decompression made no progress")
         }
         input.moveReaderIndex(forwardBy: consumed)
         self.isBetweenFrames = result == 0

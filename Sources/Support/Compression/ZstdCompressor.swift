@@ -1,28 +1,31 @@
 import CZstd
-package import DunlinClusterCore
 package import NIOCore
 
 /// A zstd stream that spans many writes. Each message is compressed with the earlier ones as its dictionary, which
 /// matters for small messages: a publish of 176 bytes shrinks to 44, but only to 148 if it is compressed alone.
 ///
-/// Owned by the link's event loop.
-package final class ZstdCompressor {
-    /// How far back a match may reach, as a power of two: 128 KiB. The receiver needs as much memory for each link.
-    package static let windowLog: Int32 = 17
-
-    let level: Int32
+/// Owned by its connection's event loop.
+package final class ZstdCompressor<Failure: CompressionFailure> {
+    package let level: Int32
     private let context: OpaquePointer
 
-    /// - Parameter level: 1 is the default. Higher levels gain little, as flushes are small.
-    /// - Throws: `compression` when the library has no memory or refuses the level.
-    package init(level: Int32 = 1) throws(LinkError) {
-        guard let context = ZSTD_createCCtx() else { throw LinkError(.compression, "cannot allocate a zstd context") }
+    /// - Parameters:
+    ///   - windowLog: how far back a match may reach, as a power of two. The receiver needs as much memory.
+    ///   - tableLog: the number of entries in the match tables, as a power of two; 0 for the level's own. Those of high
+    ///     levels are meant for a window of many MiB, and zstd does not shrink them for a stream.
+    package init(level: Int32, windowLog: Int32, tableLog: Int32) throws(Failure) {
+        guard let context = ZSTD_createCCtx() else {
+            throw Failure(compressionProblem: "cannot allocate a zstd context")
+        }
         self.context = context
         self.level = level
-        guard
-            ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, level)) == 0,
-            ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_windowLog, Self.windowLog)) == 0
-        else { throw LinkError(.compression, "zstd rejected compression level \(level)") }
+        let parameters: [(ZSTD_cParameter, Int32)] = [
+            (ZSTD_c_compressionLevel, level), (ZSTD_c_windowLog, windowLog), (ZSTD_c_hashLog, tableLog),
+            (ZSTD_c_chainLog, tableLog),
+        ]
+        guard parameters.allSatisfy({ ZSTD_isError(ZSTD_CCtx_setParameter(context, $0, $1)) == 0 }) else {
+            throw Failure(compressionProblem: "zstd rejected compression level \(level)")
+        }
     }
 
     deinit {
@@ -31,7 +34,7 @@ package final class ZstdCompressor {
 
     /// Compresses all of `input` and appends the result to `output`. With `flush`, nothing stays buffered, so the
     /// receiver can decode it at once.
-    package func compress(_ input: ByteBuffer, flush: Bool, into output: inout ByteBuffer) throws(LinkError) {
+    package func compress(_ input: ByteBuffer, flush: Bool, into output: inout ByteBuffer) throws(Failure) {
         let room = ZSTD_compressBound(input.readableBytes) + 64
         let operation = flush ? ZSTD_e_flush : ZSTD_e_continue
         var consumed = 0
@@ -42,7 +45,7 @@ package final class ZstdCompressor {
     }
 
     /// Ends the zstd frame and returns its last bytes. Further input starts a new frame without a history.
-    func end() throws(LinkError) -> ByteBuffer {
+    package func end() throws(Failure) -> ByteBuffer {
         var output: ByteBuffer = ByteBuffer()
         var consumed: Int = 0
         while try self.step(ByteBuffer(), from: &consumed, ZSTD_e_end, room: 64, into: &output) > 0 {}
@@ -55,7 +58,7 @@ package final class ZstdCompressor {
         _ operation: ZSTD_EndDirective,
         room: Int,
         into output: inout ByteBuffer
-    ) throws(LinkError) -> Int {
+    ) throws(Failure) -> Int {
         var result = 0
         input.withUnsafeReadableBytes { source in
             var inBuffer = ZSTD_inBuffer(src: source.baseAddress, size: source.count, pos: consumed)
@@ -67,7 +70,7 @@ package final class ZstdCompressor {
             consumed = inBuffer.pos
         }
         guard ZSTD_isError(result) == 0 else {
-            throw LinkError(.compression, String(cString: ZSTD_getErrorName(result)))
+            throw Failure(compressionProblem: String(cString: ZSTD_getErrorName(result)))
         }
         return result
     }
