@@ -70,14 +70,30 @@ def expect_no_retained_will(node):
         assert bob.receive() == ("home/will", b"marker")
 
 
-def test_a_delayed_will_is_discarded_if_its_role_was_revoked(cluster, tmp_path):
+@pytest.mark.parametrize("is_connected", [True, False])
+def test_deleting_a_user_publishes_its_will_without_the_delay(cluster, tmp_path, is_connected):
+    node = secured_node(cluster, tmp_path)
+    add_users(node)
+    with wire.Raw(node.mqtt) as alice, log_in(node, "bob") as bob:
+        bob.subscribe("home/#")
+        connect_with_retained_will(alice, delay=3600)
+        if not is_connected:
+            alice.reset()
+        change(node, "user", "delete", "alice")
+        assert bob.receive() == ("home/will", b"gone")
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_delayed_will_is_discarded_if_its_role_was_revoked(cluster, tmp_path, is_deleted):
     node = secured_node(cluster, tmp_path)
     add_users(node)
     with wire.Raw(node.mqtt) as alice:
         connect_with_retained_will(alice, delay=3600)
     change(node, "user", "revoke", "alice", "home")
+    if is_deleted:
+        change(node, "user", "delete", "alice")
     # A clean start ends the session, and with it the delay.
-    with log_in(node, "alice", client_id="lamp"):
+    with log_in(node, "bob" if is_deleted else "alice", client_id="lamp"):
         expect_no_retained_will(node)
 
 
@@ -120,7 +136,8 @@ def test_a_promoted_replica_publishes_only_allowed_wills(cluster, tmp_path, revo
         revoked.result()
         # If the node was declared dead while paused, its wills are postponed. A clean start releases this one.
         until(lambda: login_code(first, "bob", client_id=bob.client_id) == ACCEPTED, "the client has reconnected")
-        assert watcher.receive() == ("home/will", b"bob")
+        expected = [b"alice", b"bob"] if revoke == "delete alice" else [b"bob"]
+        assert sorted(watcher.receive()[1] for _ in expected) == expected
         until(lambda: not status(first)["replicas"]["stand_ins"], "the sessions are adopted")
         if revoke == "delete alice":
             add_user(first, "alice", roles=["home"], status=PENDING)

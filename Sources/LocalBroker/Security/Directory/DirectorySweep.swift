@@ -41,7 +41,6 @@ final class DirectorySweep: Sendable {
         let shared: BrokerShared = connection.shard.shared
         var steps: Int = 1
         if self.impact.deletes(user) {
-            connection.will = nil
             connection.revoke(Revocation(.badUserNameOrPassword, "the user was deleted"))
         } else if self.impact.endsOpenAccess, user == nil, connection.isOpenByDefault,
             let reason: String = shared.access.refusalOfOpenAccess
@@ -75,11 +74,14 @@ final class DirectorySweep: Sendable {
         let next: Int? = shard.walkSessions(from: slot, stepsMax: Self.stepsMax) { (session: Session) -> Int in
             guard self.impact.affectsPermissions(of: session.state.userName) else { return 0 }
             if session.connection == nil { shard.onRulesChanged(for: session) }
-            guard self.impact.deletes(session.state.userName) else { return 0 }
+            guard self.impact.deletes(session.state.userName) else {
+                Self.discardRevokedWill(of: session, on: shard)
+                return 0
+            }
             deleted.append(session)
             return Self.stepsPerChange
         }
-        for session in deleted { shard.transferSession(Self.prepareDeletion(of: session)) }
+        for session in deleted { shard.transferSession(Self.deletion(of: session)) }
         guard let next else { return self.done() }
         self.resume(on: shard) { self.checkSessions(from: next, $0) }
     }
@@ -95,15 +97,21 @@ final class DirectorySweep: Sendable {
         guard shard.shared.access.directory.account(named: session.state.userName?.text)?.isDeleted == true else {
             return
         }
-        let request: ShardTransferRequest = Self.prepareDeletion(of: session)
+        let request: ShardTransferRequest = Self.deletion(of: session)
         // The request is posted for later, because the caller is still working on the session.
         shard.shared.mailboxes[shard.index].post(.command { $0.transferSession(request) })
     }
 
-    /// Discards the session's will, and returns a request that ends the session as soon as it is not migrating.
-    private static func prepareDeletion(of session: Session) -> ShardTransferRequest {
+    /// A deleted user has no permissions against which a will could be checked, so this cannot wait for the will.
+    private static func discardRevokedWill(of session: Session, on shard: Shard) {
+        guard let will: StoredWill = session.delayedWill, shard.isRevoked(will, of: session.owner) else { return }
         session.delayedWill = nil
-        return ShardTransferRequest(
+        shard.forgetWill(of: session)
+    }
+
+    /// A request that ends the session, and so publishes its will, as soon as the session is not migrating.
+    private static func deletion(of session: Session) -> ShardTransferRequest {
+        ShardTransferRequest(
             clientID: session.clientID,
             previous: session.location,
             target: session.subscriberID,

@@ -62,10 +62,11 @@ extension Shard {
         self.shared.configuration.promotion?.access ?? OfflineAccess(self.shared.access, isPromoted: false)
     }
 
-    /// Whether a will's owner has lost the permission to publish it since connecting.
+    /// Whether a will's owner has lost the permission to publish it since connecting. The will of a deleted user is
+    /// published, because its subscribers would otherwise take the client for online.
     func isRevoked(_ will: StoredWill, of owner: OfflineAccess.Owner) -> Bool {
         guard let access: OfflineAccess = self.offlineAccess else { return false }
-        if access.isDeleted(owner.userName) { return true }
+        if access.isDeleted(owner.userName) { return false }
         // A hook may have moved the will to a topic that the client cannot publish to.
         return self.shared.configuration.hooks.isEmpty && !access.allowsWill(to: will.topic, of: owner)
     }

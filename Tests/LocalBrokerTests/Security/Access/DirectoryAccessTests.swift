@@ -212,7 +212,7 @@ struct DirectoryAccessTests {
     }
 
     @Test(
-        "deleting a user ends their sessions and discards their wills, even if the user is re-created at once",
+        "deleting a user ends their sessions and publishes their wills, even if the user is re-created at once",
         arguments: [false, true]
     )
     func deletion(isAddedAgain: Bool) async throws {
@@ -225,7 +225,7 @@ struct DirectoryAccessTests {
             try await broker.change(.deleteUser(name: "alice"), .user(isAddedAgain ? "alice" : "carol"))
             try await alice.expectRevoked()
             #expect(try await eventually { broker.sessionCount == 1 })
-            try await bob.expectNothing()
+            try await bob.expectMessage("home/will", "", .atMostOnce)
             guard isAddedAgain else { return }
             let recreated = try await broker.user("alice")
             try await broker.change(.role("more", "more"), .grant(name: "alice", role: "more"))
