@@ -19,6 +19,7 @@ extension ClusterNode {
         router.add(QueueRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
         router.add(DeleteSessionRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
         router.add(UserSessionsRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
+        router.add(StationsRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
         router.add(DismissRequest.self, self.dismissHandler)
         router.add(HandoverRequest.self) { [broker, handover, configuration] _ in
             var response = await handover.report(of: broker)

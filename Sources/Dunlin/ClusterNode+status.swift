@@ -105,6 +105,12 @@ extension ClusterNode {
         await self.alertMonitor.localAlerts(status, of: self.statusCollector)
     }
 
+    /// The stations, and the alert about them if there is one.
+    package func stations() async throws -> (items: [Station], alert: Alert?) {
+        let response: StationsRequest.Response = try await StationsRequest().respond(on: self.statusCollector)
+        return (response.items, self.alertMonitor.alert(about: response))
+    }
+
     package var statusCollector: StatusCollector {
         StatusCollector(
             identity: IdentityRequest.Response(

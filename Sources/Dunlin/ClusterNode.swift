@@ -80,7 +80,7 @@ public final class ClusterNode: Service {
         self.memberFeed = memberFeed
         self.retainedRoom = retainedRoom
         let alertFile = AlertFile(directory: configuration.dataPath, logger: configuration.logger)
-        self.alertMonitor = AlertMonitor(losses: alertFile.stored.losses, broker: broker, logger: configuration.logger)
+        self.alertMonitor = AlertMonitor(stored: alertFile.stored, broker: broker, logger: configuration.logger)
         self.healthService = HealthService(monitor: self.alertMonitor, file: alertFile, logger: configuration.logger)
         self.directoryService = DirectoryService(
             broker: broker,

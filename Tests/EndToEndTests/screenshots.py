@@ -23,6 +23,7 @@ VIEWS = {
     "alerts": "alerts",
     "node": "node?name=plant-1",
     "bridges": "bridges",
+    "stations": "stations",
     "clients": "clients",
     "client": "client?id=press-1",
     "subscriptions": "subscriptions",

@@ -96,3 +96,9 @@ def test_a_nodes_alert_fires_unless_another_rule_covers_it(tmp_path):
     values = {"disk_pressure": "1+0x10", "bridge_down": "1+0x10", "member_dead": "1+0x10", "clock_skew": "0+0x10"}
     series = {f'dunlin_alerts{{kind="{kind}",severity="warning"}}': values[kind] for kind in values}
     expect_alerts(tmp_path, series, ["DunlinAlert"])
+
+
+@pytest.mark.parametrize(("state", "alerts"), [("silent", ["DunlinStationUnwell"]), ("offline", [])])
+def test_all_nodes_raise_one_alert_for_a_silent_station(tmp_path, state, alerts):
+    labels = [f'job="dunlin",instance="{node}",station="ps07",state="{state}"' for node in ["n1", "n2"]]
+    expect_alerts(tmp_path, {f"dunlin_station_state{{{text}}}": "1+0x10" for text in labels}, alerts)

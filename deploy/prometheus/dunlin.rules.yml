@@ -67,6 +67,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} {{ $labels.result }} messages; see its log."
+      # Every node reports all stations.
+      - alert: DunlinStationUnwell
+        expr: max by (job, station, state) (dunlin_station_state{state=~"silent|critical"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Station {{ $labels.station }} is {{ $labels.state }}; run dunlin stations for details."
       - alert: DunlinMemoryShort
         expr: increase(dunlin_memory_alarms_total[10m]) > 0
         labels: {severity: warning}
@@ -86,7 +93,7 @@ groups:
       # The nodes' own alerts, except those that the rules above fully cover. The severity label comes from the metric.
       - alert: DunlinAlert
         expr: >-
-          dunlin_alerts{kind!~"member_(dead|rejected)|not_accepting|connection_limit",
+          dunlin_alerts{kind!~"member_(dead|rejected)|not_accepting|connection_limit|stations_unwell",
           kind!~"storage_(failing|damaged)|(link|bridge)_(down|dropped)"} > 0
         for: 2m
         annotations:

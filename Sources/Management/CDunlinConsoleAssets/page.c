@@ -56,6 +56,9 @@ static const unsigned char app_js[] = {
 static const unsigned char bridges_js[] = {
 #embed "web/bridges.js"
 };
+static const unsigned char stations_js[] = {
+#embed "web/stations.js"
+};
 static const unsigned char chart_js[] = {
 #embed "web/chart.js"
 };
@@ -189,6 +192,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("api.js", "text/javascript" TEXT, api_js),
     FILE_OF("app.js", "text/javascript" TEXT, app_js),
     FILE_OF("bridges.js", "text/javascript" TEXT, bridges_js),
+    FILE_OF("stations.js", "text/javascript" TEXT, stations_js),
     FILE_OF("chart.js", "text/javascript" TEXT, chart_js),
     FILE_OF("client.js", "text/javascript" TEXT, client_js),
     FILE_OF("clients.js", "text/javascript" TEXT, clients_js),

@@ -483,6 +483,8 @@ public final class Console: Service {
         guard let delay = await self.watch.delay(of: node.broker.eventLoops),
             let status = try? await node.statusCollector.respond()
         else { return nil }
+        // The other metrics matter most when a peer fails in the middle of this list.
+        let stations: (items: [Station], alert: Alert?)? = try? await node.stations()
         return NodeMetrics(
             status: status,
             links: await node.cluster?.status().totals,
@@ -492,8 +494,9 @@ public final class Console: Service {
             loopDelaySeconds: Double(delay.nanoseconds) / 1_000_000_000,
             certificateExpiry: node.broker.certificateExpirySeconds,
             responses: self.state.withLock(\.responses),
-            alerts: await node.localAlerts(status),
-            groups: GroupMetrics(items: await GroupsRequest().respond(by: node.broker).groups)
+            alerts: await node.localAlerts(status) + [stations?.alert].compactMap(\.self),
+            groups: GroupMetrics(items: await GroupsRequest().respond(by: node.broker).groups),
+            stations: StationMetrics(items: stations?.items ?? [])
         )
     }
 }

@@ -5,7 +5,7 @@ package enum AdminCommands {
     package static var monitoring: [any ParsableCommand.Type] {
         [
             StatusCommand.self, MembersCommand.self, CheckCommand.self, ClientsCommand.self, TopCommand.self,
-            TraceCommand.self, BridgesCommand.self, ConsoleCommand.self, DismissCommand.self,
+            TraceCommand.self, BridgesCommand.self, StationsCommand.self, ConsoleCommand.self, DismissCommand.self,
         ]
     }
 

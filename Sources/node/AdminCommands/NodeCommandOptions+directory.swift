@@ -66,8 +66,28 @@ extension NodeCommandOptions {
         throw ExitCode(2)
     }
 
-    /// Prints all pages of a list.
+    /// Asks at a terminal whether the messages that are queued for a user may be deleted.
+    ///
+    /// - Returns: what is deleted with the user, as the end of a sentence.
+    func confirmDeletion(ofUser name: String, _ confirmation: Confirmation) throws -> String {
+        signal(SIGPIPE, SIG_IGN)
+        // Errors are ignored, because a revocation must work even if the sessions cannot be counted.
+        let found: UserSessionsRequest.Response? = try? NodeFinder(wanted: self.node).find().send(
+            UserSessionsRequest(user: name),
+            within: .seconds(10)
+        )
+        let loss: String = found.flatMap { $0.messages > 0 ? " and \($0.summary)" : nil } ?? ""
+        if !loss.isEmpty, isatty(STDIN_FILENO) == 1 { try confirmation.require("Delete user \(name.escaped)\(loss)?") }
+        return loss
+    }
+
     func list<Item: DirectoryTableItem>(_: Item.Type) throws {
+        let (node, items): (String, [Item]) = try self.items(Item.self)
+        try self.show(ListResult(node: node, items: items), text: Item.table(items))
+    }
+
+    /// Fetches all pages of a list.
+    func items<Item: DirectoryTableItem>(_: Item.Type) throws -> (node: String, all: [Item]) {
         var request: DirectoryListRequest = DirectoryListRequest(
             kind: Item.list,
             limit: DirectoryListRequest.limitMax
@@ -81,6 +101,6 @@ extension NodeCommandOptions {
             node = page.node
             request.after = page.next
         } while request.after != nil
-        try self.show(ListResult(node: node, items: items), text: Item.table(items))
+        return (node, items)
     }
 }

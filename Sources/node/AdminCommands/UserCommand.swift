@@ -1,14 +1,7 @@
 import ArgumentParser
 import Dunlin
 import DunlinControl
-import NIOCore
 import Support
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// `node user`: the users of the cluster's directory.
 struct UserCommand: ParsableCommand {
@@ -156,17 +149,7 @@ struct UserCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         func run() throws {
-            signal(SIGPIPE, SIG_IGN)
-            // Errors are ignored, because a revocation must work even if the node runs an earlier release that cannot
-            // count sessions.
-            let found: UserSessionsRequest.Response? = try? NodeFinder(wanted: self.options.node).find().send(
-                UserSessionsRequest(user: self.name),
-                within: .seconds(10)
-            )
-            let loss: String = found.flatMap { $0.messages > 0 ? " and \($0.summary)" : nil } ?? ""
-            if !loss.isEmpty, isatty(STDIN_FILENO) == 1 {
-                try self.confirmation.require("Delete user \(self.name.escaped)\(loss)?")
-            }
+            let loss: String = try self.options.confirmDeletion(ofUser: self.name, self.confirmation)
             try self.options.submit(.deleteUser(name: self.name), summary: "Deleted user \(self.name)\(loss).")
         }
     }

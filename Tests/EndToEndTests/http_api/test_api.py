@@ -42,7 +42,7 @@ def test_responses_match_the_openapi_document(three):
             needed = {one["name"] for one in operations["get"].get("parameters", [])} & set(asked)
             answer = found(three[0], path[1:], **{name: asked[name] for name in needed})
             validate_response("GET", path, 200, answer)
-            assert answer.get("items") != [] or path in ["/trace", "/bridges", "/alerts", "/queue"], path
+            assert answer.get("items") != [] or path in ["/trace", "/bridges", "/stations", "/alerts", "/queue"], path
     documented = names((ROOT / "docs/reference/http-api.md").read_text(), "path below `/api/v1/`")
     assert {f"/{path}" for path in documented} == {path for path in PATHS if "get" in PATHS[path]}
     status, problem = get(three[0], "clients", limit=0)

@@ -64,7 +64,10 @@ def test_a_disconnected_bridge_is_reported_as_documented_and_the_node_stays_read
         client.publish("plant/1", "x", qos=1)
     until(lambda: metrics(gateway)['dunlin_bridge_queued_messages{bridge="uplink"}'] == 1, "the message is queued")
     until(lambda: "error" in get("/bridges")["items"][0], "an attempt has failed")
-    assert fields(get("/bridges"), "items") == names(section("reference/admin-commands.md", "Bridges"), "field")
+    # test_bridge_metered.py has the fields of a bridge that is connected.
+    others = {"items[].compressed", "items[].bytes_per_month", "items[].health_topic"}
+    documented = names(section("reference/admin-commands.md", "Bridges"), "field")
+    assert fields(get("/bridges"), "items") == documented - others and others <= documented
     assert [(item["name"], item["state"]) for item in get("/status")["bridges"]] == [("uplink", "connecting")]
     assert ask(gateway, "/readyz") == (200, "ok\n")
 
@@ -86,7 +89,11 @@ def test_the_served_metrics_are_exactly_the_documented_ones(nodes, gateway):
     documented = names(section("reference/metrics.md", "Metrics"), "metric")
     with Client(gateway) as worker:
         worker.subscribe("$share/workers/jobs", qos=1)
-        assert {series.partition("{")[0] for series in metrics(nodes[0]) | metrics(gateway)} == documented
+        served = {series.partition("{")[0] for series in metrics(nodes[0]) | metrics(gateway)}
+    # These need stations or a bridge that has run for a minute. test_stations.py and test_bridge_metered.py have them.
+    others = {f"dunlin_station_{name}" for name in ("state", "queued_messages", "monthly_bytes")}
+    others.add("dunlin_bridge_monthly_bytes")
+    assert served == documented - others and others <= documented
     used = re.findall(r"\b(?:dunlin|process)_[a-z_]+", RULES.read_text() + DASHBOARD.read_text())
     assert set(used) <= documented
 

@@ -126,7 +126,7 @@ def test_a_console_link_logs_in_and_its_key_is_removed_from_the_url(cluster, pag
 @pytest.mark.full
 def test_the_whole_menu_is_visible_on_a_phone_screen(pair, page):
     page.goto(address(pair[0]))
-    for name in ["Overview", "Subscriptions", "Retained", "Topics", "Bridges", "Access", "Log"]:
+    for name in ["Overview", "Subscriptions", "Retained", "Topics", "Bridges", "Stations", "Access", "Log"]:
         expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)
 
 

@@ -259,7 +259,7 @@ def test_markup_in_alerts_nodes_and_bridges_stays_text(node, page):
     mock(page, "bridges", items=[bridge])
     kinds = ["bridge_down", "messages_dropped"]
     mock(page, "alerts", items=[alert(kind, MARKUP, MARKUP, text=MARKUP) for kind in kinds])
-    cells = ["__proto__", "connecting", MARKUP, 2 * MARKUP, "7,200 (50 KB)", "1", "2", "3", "4"]
+    cells = ["__proto__", "connecting", MARKUP, 2 * MARKUP, "7,200 (50 KB)", "1", "2", "3", "4", "–"]
     views = {"overview": "Overview", "bridges": "Bridges", f"node?name={quote(MARKUP)}": MARKUP, "alerts": "Alerts"}
     for view, title in views.items():
         page.goto(address(node, view))

@@ -57,6 +57,15 @@ extension Broker {
         return (items, next)
     }
 
+    /// The retained message of a topic, with its time.
+    package func retainedItem(_ topic: String) -> RetainedItem? {
+        let now: UInt64 = self.shared.nowMilliseconds
+        // The pointer is used only for the lookup.
+        let entry = Array(topic.utf8).withUnsafeBytes { self.shared.retained.message(topic: $0, nowMilliseconds: now) }
+        guard let entry, let message: Message = Message(entry, nowMilliseconds: now) else { return nil }
+        return RetainedItem(message: message, time: entry.publicationTime)
+    }
+
     /// Returns the topic levels directly below `parent` that lead to retained messages.
     ///
     /// - Parameter parent: nil for the top levels, which exclude this node's statistics.

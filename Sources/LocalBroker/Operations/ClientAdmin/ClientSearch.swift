@@ -7,11 +7,19 @@ package struct ClientSearch: Sendable {
     /// Matches the client identifier, the user name or the address.
     private let anyField: IdentifierPattern?
     let cost: FailoverExposure.Cost?
+    /// The exact user names to select.
+    private let users: Set<String>?
 
     /// Returns nil if there is nothing to search for.
-    package init?(user: String?, address: String?, anyField: String?, cost: FailoverExposure.Cost? = nil) {
-        guard user != nil || address != nil || anyField != nil || cost != nil else { return nil }
-        self.cost = cost
+    package init?(
+        user: String?,
+        address: String?,
+        anyField: String?,
+        cost: FailoverExposure.Cost? = nil,
+        users: Set<String>? = nil
+    ) {
+        guard user != nil || address != nil || anyField != nil || cost != nil || users != nil else { return nil }
+        (self.cost, self.users) = (cost, users)
         self.user = user.map { IdentifierPattern($0) }
         self.address = address.map { IdentifierPattern($0) }
         self.anyField = anyField.map { IdentifierPattern($0) }
@@ -26,6 +34,7 @@ package struct ClientSearch: Sendable {
     }
 
     func matches(id: String, user: String?, address: SocketAddress?) -> Bool {
+        if let users, user.map(users.contains) != true { return false }
         if self.user?.matches(text: user) == false { return false }
         if self.address?.matches(text: Self.text(of: address)) == false { return false }
         guard let pattern: IdentifierPattern = self.anyField else { return true }

@@ -12,7 +12,7 @@ export const texts = {
   critical: "critical",
   warning: "warning",
   none: "No alerts",
-  monitored: "The nodes monitor members, links, replicas, dropped messages, disks, memory, bridges, certificates, clocks and differences between nodes.",
+  monitored: "The nodes monitor members, links, replicas, dropped messages, disks, memory, bridges, stations, certificates, clocks and differences between nodes.",
   dismiss: "Dismiss alerts about lost data",
   sure: "Dismiss all alerts about lost or corrupt data? They remain in the log.",
   dismissed: "The alerts were dismissed.",
@@ -48,6 +48,7 @@ export function watchAlerts(view, onChange) {
 
 function targetOf({ kind, node, subject }) {
   if (kind === "messages_dropped") return subject ? link("client", { id: subject }) : link("clients", { sort: "dropped" });
+  if (kind === "stations_unwell") return link("stations");
   return kind.startsWith("bridge_") ? link("bridges") : link("node", { name: node });
 }
 

@@ -19,13 +19,14 @@ const views = {
   retained: () => import("./retained.js"),
   publish: () => import("./publish.js"),
   bridges: () => import("./bridges.js"),
+  stations: () => import("./stations.js"),
   access: () => import("./access.js"),
   log: () => import("./log.js"),
   node: () => import("./node.js"),
 };
-const letters = { o: "overview", f: "find", c: "clients", s: "subscriptions", t: "topics", p: "publish", r: "retained", b: "bridges", a: "access", l: "log" };
+const letters = { o: "overview", f: "find", c: "clients", s: "subscriptions", t: "topics", p: "publish", r: "retained", b: "bridges", n: "stations", a: "access", l: "log" };
 const groups = {
-  monitor: ["overview", "clients", "subscriptions", "bridges"],
+  monitor: ["overview", "clients", "subscriptions", "bridges", "stations"],
   messages: ["topics", "retained", "publish"],
   diagnose: ["find", "log"],
   manage: ["access"],

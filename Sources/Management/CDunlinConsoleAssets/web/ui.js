@@ -16,6 +16,7 @@ const icons = {
   retained: "M6 4h12v16l-6-4-6 4z",
   publish: "M20 4 3 11l7 3 3 7zM20 4 10 14",
   bridges: "M4 8h16l-4-4M20 16H4l4 4",
+  stations: `M12 11 8 21M12 11l4 10M9.5 17h5M7 4a7 7 0 0 0 0 10M17 4a7 7 0 0 1 0 10${circle(12, 9, 2)}`,
   access: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3",
   log: "M5 3h14v18H5zM9 8h6M9 12h6M9 16h3",
   node: "M4 4h16v6H4zM4 14h16v6H4zM7 7h1M7 17h1",

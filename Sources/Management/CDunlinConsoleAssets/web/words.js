@@ -18,6 +18,7 @@ export const words = {
     retained: "Retained",
     publish: "Publish",
     bridges: "Bridges",
+    stations: "Stations",
     access: "Access",
     log: "Log",
   },

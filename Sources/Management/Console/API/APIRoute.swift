@@ -3,7 +3,7 @@ import Support
 
 /// The routes below `/api/v1`. `OpenAPI` describes them in full, and a test compares the two.
 enum APIRoute: String, CaseIterable, Sendable {
-    case nodes, status, settings, members, check, drain, bridges, alerts
+    case nodes, status, settings, members, check, drain, bridges, stations, alerts
     case clients, client, queue, access, subscriptions, groups, protection
     case subscriptionList = "subscription-list"
     case deadLetters = "dead-letters"
@@ -65,7 +65,7 @@ enum APIRoute: String, CaseIterable, Sendable {
 
     func parameters(_ method: Method) -> Set<String> {
         switch self {
-        case .nodes, .check, .bridges, .groups, .protection, .session, .openAPI: []
+        case .nodes, .check, .bridges, .stations, .groups, .protection, .session, .openAPI: []
         case .deadLetters: method == .get ? ["bridge", "limit"] : ["bridge"]
         case .alerts: method == .get ? [] : ["kind", "node", "subject"]
         case .members: method == .get ? [] : ["name"]

@@ -42,6 +42,7 @@ struct ConsoleAPI: Sendable {
         case .check: return ConsoleResponse(json: try await self.requests.send(CheckRequest()))
         case .bridges: return ConsoleResponse(json: try await self.requests.send(BridgeListRequest()))
         case .deadLetters: return try await self.deadLetters(.list, parameters)
+        case .stations: return ConsoleResponse(json: try await self.requests.send(StationsRequest()))
         case .alerts: return ConsoleResponse(json: try await self.requests.send(AlertsRequest()))
         case .drain: return ConsoleResponse(json: try await self.drainAssessment(parameters["node"]))
         case .clients: return ConsoleResponse(json: try await self.clients(parameters))

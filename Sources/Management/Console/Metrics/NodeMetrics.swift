@@ -22,12 +22,13 @@ struct NodeMetrics: Sendable {
     var responses: [String: Int]
     var alerts: [Alert]
     var groups = GroupMetrics()
+    var stations: StationMetrics = StationMetrics()
 
     var text: String { self.all.map(\.text).joined() }
 
     var all: [Metric] {
         self.ofProcess + self.ofBroker + self.ofStorage + self.ofGossip + self.ofLinks + self.ofPeers + self.ofReplicas
-            + self.ofBridges + self.groups.all + self.ofAlerts
+            + self.ofBridges + self.groups.all + self.stations.all + self.ofAlerts
     }
 
     /// The alert counts. Every kind always has a series, so that its count can return to 0. Subjects are omitted,

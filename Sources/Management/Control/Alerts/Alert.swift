@@ -40,6 +40,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case bridgeOrphaned = "bridge_orphaned"
         case bridgeDeadLetters = "bridge_dead_letters"
         case bridgeDropped = "bridge_dropped"
+        case stationsUnwell = "stations_unwell"
         case messagesDropped = "messages_dropped"
         case sessionEnded = "session_ended"
         case queueRejecting = "queue_rejecting"

@@ -17,14 +17,25 @@ package final class AlertMonitor: Sendable {
     /// How long the result of a check is reused, because every open console polls the alerts and a check involves all
     /// nodes.
     private static let checkInterval: TimeAmount = .seconds(3)
+    /// How long stations may need to return after headquarters was down: twice their default `retry-max`.
+    private static let reconnectionTime: TimeAmount = .minutes(2)
 
     private let lastCheck: Mutex<(start: NIODeadline, task: Task<CheckRequest.Response, any Error>)?> = Mutex(nil)
     package let losses: LossMonitor
     package let certificates = CertificateFiles()
     private let adoptions = Mutex(AdoptionWatch())
 
-    package init(losses: LossRecords, broker: Broker, logger: Logger) {
-        self.losses = LossMonitor(losses, broker: broker, logger: logger)
+    /// From when silent stations raise an alert.
+    private let stationsDue: NIODeadline
+
+    package init(stored: AlertFile.Content, broker: Broker, logger: Logger) {
+        self.losses = LossMonitor(stored.losses, broker: broker, logger: logger)
+        let wasActive: Bool = stored.starts.keys.contains { $0.hasPrefix(Alert.Kind.stationsUnwell.rawValue) }
+        self.stationsDue = wasActive ? .distantPast : .now() + Self.reconnectionTime
+    }
+
+    package func alert(about stations: StationsRequest.Response) -> Alert? {
+        stations.alert(includesSilent: .now() >= self.stationsDue)
     }
 
     private static var time: Int { Int(Date().timeIntervalSince1970) }
@@ -85,12 +96,15 @@ package final class AlertMonitor: Sendable {
     ) async throws -> AlertsRequest.Response {
         async let survey: BridgeSurvey = BridgeSurvey.take(from: node)
         async let others: AlertsRequest.Response = Self.queryPeers(of: node)
+        // The list fails only if a node stops in the middle of it, which the other alerts report.
+        async let stations: StationsRequest.Response? = try? StationsRequest().respond(on: node)
         let comparison: Task<CheckRequest.Response, any Error>? = check.map(self.recentCheck)
         let peers: AlertsRequest.Response = await others
         let dead = await AbsentMembers(gossip: node.gossip, cluster: node.cluster).dead
         let bridges: BridgeListRequest.Response = await survey.list
+        let stationAlert: Alert? = await stations.flatMap(self.alert(about:))
         return AlertsRequest.Response(
-            merging: own + peers.items,
+            merging: own + peers.items + [stationAlert].compactMap(\.self),
             dead: dead,
             missing: peers.nodes,
             // A node that did not respond may be running a bridge that appears to be down.

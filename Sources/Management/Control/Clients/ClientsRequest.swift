@@ -34,6 +34,8 @@ package struct ClientsRequest: ControlRequest {
     package var address: String?
     package var anyField: String?
     package var failover: FailoverExposure.Cost?
+    /// True for only the clients of stations. Earlier releases ignore it.
+    var stations: Bool?
     package var state: State?
     /// The maximum number of clients to list.
     package var limit: Int?
@@ -135,6 +137,10 @@ extension ClientsRequest {
             countMax: limit
         )
         query.search = self.clientSearch
+        if self.stations == true {
+            let users: Set<String> = Set(broker.directory.read { $0 }.stations.keys)
+            query.search = ClientSearch(user: nil, address: nil, anyField: nil, users: users)
+        }
         let searched: Bool? = query.search == nil ? nil : true
         if let sort = self.sort, let ranking = ClientRanking(rawValue: sort.rawValue) {
             return Response(
@@ -148,6 +154,32 @@ extension ClientsRequest {
             next: page.hasMore ? page.clients.last.map { Self.cursor(behind: $0.id) } : nil,
             searched: searched
         )
+    }
+
+    /// Calls `body` with the matching clients of all nodes.
+    ///
+    /// - Returns: the nodes that did not respond.
+    /// - Throws: `ControlFailure` if a node stops responding after its first page.
+    func forEachInCluster(
+        on status: StatusCollector,
+        within timeout: TimeAmount,
+        _ body: (_ node: String, Item) -> Void
+    ) async throws -> [UnavailableNode] {
+        async let others = status.queryPeers(self, within: timeout)
+        let own: (node: String, body: Response) = (status.identity.name, try await self.respond(by: status.broker))
+        let (peers, missing) = await others
+        for (node, var page) in peers + [own] {
+            while true {
+                for item in page.items { body(node, item) }
+                guard let next: String = page.next else { break }
+                var request: ClientsRequest = self
+                request.after = next
+                page =
+                    node == own.node
+                    ? try await request.respond(by: status.broker) : try await status.send(request, ofPeer: node)
+            }
+        }
+        return missing
     }
 
     package static let noCursor = "'after' must be the 'next' value from the previous page"

@@ -286,7 +286,7 @@ struct OutputOptions: OptionsWithTraits {
     @Option(help: ArgumentHelp("Minimum severity to log.", valueName: "level"))
     var logLevel = LogLevel.info
 
-    @Option(help: ArgumentHelp("Format of log lines.", valueName: "format"))
+    @Option(help: ArgumentHelp("Log format.", valueName: "format"))
     var logFormat: LogFormat = .text
 
     @Option(

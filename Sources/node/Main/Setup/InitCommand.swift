@@ -61,6 +61,14 @@ struct InitCommand: AsyncParsableCommand {
     @Flag(help: "Only issue this host's certificate again, with any further --dns-name or new --certificate-days.")
     var renew: Bool = false
 
+    @Option(
+        help: ArgumentHelp(
+            "Make this site a station, with the output of \"invite --station\" at headquarters; - for standard input.",
+            valueName: "file"
+        )
+    )
+    var uplinkInvitation: String?
+
     @OptionGroup(title: "Migrating from mosquitto") var migration: MigrationOptions
     @OptionGroup var setup: SetupOptions
 
@@ -86,6 +94,9 @@ struct InitCommand: AsyncParsableCommand {
                 "--from sets up one host with mosquitto's certificates; then run init again with --hosts"
             )
         }
+        if self.uplinkInvitation != nil, self.renew || self.migration.from != nil {
+            throw ValidationError("--uplink-invitation needs a run of its own, without --renew or --from")
+        }
         if self.renew, hasAddresses || !given.isEmpty {
             throw ValidationError("--renew changes no addresses or settings; omit them")
         }
@@ -105,7 +116,8 @@ struct InitCommand: AsyncParsableCommand {
                 given
             )
         }
-        let change = try SiteChange(layout, hosts: self.allHosts, self.certificates, given: given)
+        let station: StationInvitation? = try self.uplinkInvitation.map(StationInvitation.read)
+        let change = try SiteChange(layout, hosts: self.allHosts, self.certificates, given: given, station: station)
         let services = SiteServices(layout: layout, settings: try change.plan.settings())
         if !change.isNew {
             report(
@@ -114,6 +126,10 @@ struct InitCommand: AsyncParsableCommand {
                     : "This host has settings, but lacks logins or TLS. Those of a secured site are added to them."
             )
             try change.plan.showDifferences()
+        }
+        if let station, !self.setup.dryRun {
+            if !self.setup.force { try change.plan.requireNoConflicts() }
+            try await station.verifyLogin(services)
         }
         try change.plan.apply(force: self.setup.force, isDryRun: self.setup.dryRun)
         guard !self.setup.dryRun else { return }
@@ -176,6 +192,12 @@ struct InitCommand: AsyncParsableCommand {
                     "  scp \(InitialSettings.joinList([own])[0]):invitation . && sudo \(join) invitation\nDelete the invitation afterwards."
                 )
             }
+        }
+        if self.uplinkInvitation != nil, let prefix: String = services.settings.value(of: "uplink-prefix") {
+            let (out, back) = (services.settings.given("uplink-out"), services.settings.given("uplink-in"))
+            report(
+                "\nThe uplink sends \(out ?? "nothing") and receives \(back ?? "nothing"), below \(prefix) at headquarters."
+            )
         }
         let hasCA = change.hasCA
         if hasCA, change.isNew || change.security != nil { report("\nClients need the CA certificate \(ca).") }

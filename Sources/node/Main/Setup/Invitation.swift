@@ -1,4 +1,3 @@
-import Crypto
 import Support
 
 #if canImport(FoundationEssentials)
@@ -16,9 +15,6 @@ struct Invitation: Codable, Equatable {
         var name: String
         var content: Data
     }
-
-    private static let formatPrefix: String = "dunlin-invitation "
-    private static let formatLine: String = Self.formatPrefix + "1"
 
     /// The member's name, and its address unless it has no join list.
     var node: String
@@ -45,40 +41,10 @@ struct Invitation: Codable, Equatable {
         case files
     }
 
-    func encoded() throws -> String {
-        let bytes = [UInt8](try JSONEncoder().encode(self))
-        let lines: [String] = stride(from: 0, to: bytes.count, by: 57).map {
-            Base64.encode(Array(bytes[$0...].prefix(57)))
-        }
-        return """
-            # SECRET: anybody who has this file controls the cluster. It is not encrypted.
-            # Install it with "\(ProgramName.current) join FILE".
-            \(Self.formatLine)
-            \(lines.joined(separator: "\n"))
-            \(Self.checksumLine(of: bytes))
+    func encoded() throws -> String { try InvitationText.member.encode(self) }
 
-            """
-    }
-
-    /// Ignores text around the invitation, such as a login banner. Errors never quote the text.
     static func decode(_ text: String) throws(SetupError) -> Invitation {
-        let advice: String = "run \"\(ProgramName.current) invite\" as root on a member, and pass its whole output"
-        var lines: ArraySlice<String> = text.split(whereSeparator: \.isNewline).map {
-            $0.split(whereSeparator: \.isWhitespace).joined(separator: " ")
-        }.drop { !$0.hasPrefix(Self.formatPrefix) }
-        guard let format: String = lines.popFirst() else {
-            throw SetupError("the input is not an invitation; \(advice)")
-        }
-        guard format == Self.formatLine else {
-            throw SetupError(
-                "the invitation has an unknown format; install the member's release of Dunlin on this host"
-            )
-        }
-        let body: ArraySlice<String> = lines.prefix { !$0.contains(" ") }
-        guard let bytes: [UInt8] = Base64.decode(body.joined()),
-            lines.dropFirst(body.count).first == Self.checksumLine(of: bytes),
-            var invitation: Invitation = try? JSONDecoder().decode(Invitation.self, from: Data(bytes))
-        else { throw SetupError("the invitation is truncated or corrupt; \(advice)") }
+        var invitation: Invitation = try InvitationText.member.decode(text)
         guard invitation.files.allSatisfy({ Self.isAllowed(name: $0.name) }) else {
             throw SetupError("the invitation names a file outside the settings directory; do not trust its source")
         }
@@ -112,9 +78,5 @@ struct Invitation: Codable, Equatable {
     func settings() throws -> Settings {
         try Settings(arguments: [], environment: ServiceUnit.variables(inFile: self.environment)) { _ in self.yaml ?? ""
         }
-    }
-
-    private static func checksumLine(of bytes: [UInt8]) -> String {
-        "sha256 " + Base64.encode(Array(SHA256.hash(data: bytes)))
     }
 }

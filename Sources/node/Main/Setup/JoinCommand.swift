@@ -54,9 +54,7 @@ struct JoinCommand: ParsableCommand {
             given[entry.key] = entry.values.first
         }
         let layout = try SiteLayout(directory: self.setup.directory?.path)
-        if self.file != "-" { try SiteLayout.requireTrusted(self.file) }
-        let text: String = FileText.decode(self.file == "-" ? Self.readInput() : try SiteLayout.read(self.file))
-        let host = try JoiningHost(Invitation.decode(text), layout, given: given)
+        let host = try JoiningHost(Invitation.decode(InvitationText.text(at: self.file)), layout, given: given)
         guard !host.otherHosts.isEmpty || self.setup.noStart else {
             throw SetupError("the invitation lists no other host; add --no-start to restore this one")
         }
@@ -98,16 +96,6 @@ struct JoinCommand: ParsableCommand {
         guard !self.setup.dryRun, access(plan.layout.dataDirectory, F_OK) == 0 else { return }
         let data = DataReplacement(in: plan.layout.dataDirectory, keeping: [SiteLayout.clusterKeyName])
         try services.setDataAside(data, subject, stopsNode: !self.setup.noStart)
-    }
-
-    /// Reads standard input by its descriptor, because it can be a socket, which has no path to open. A read error
-    /// needs no handling, because a truncated invitation fails its checksum.
-    private static func readInput() -> [UInt8] {
-        var (bytes, chunk): ([UInt8], [UInt8]) = ([], [UInt8](repeating: 0, count: 1 << 16))
-        while bytes.count < FileContents.bytesMax, case let count = read(STDIN_FILENO, &chunk, 1 << 16), count > 0 {
-            bytes += chunk[..<count]
-        }
-        return bytes
     }
 
     private static func ports(_ settings: Settings) -> (gossip: Int, link: Int) {

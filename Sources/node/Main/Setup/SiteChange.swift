@@ -27,7 +27,13 @@ struct SiteChange {
     private var given: [String: [String]]
 
     /// - Parameter given: the settings on the command line.
-    init(_ layout: SiteLayout, hosts: [String], _ certificates: CertificateOptions, given: [String: [String]]) throws {
+    init(
+        _ layout: SiteLayout,
+        hosts: [String],
+        _ certificates: CertificateOptions,
+        given: [String: [String]],
+        station: StationInvitation? = nil
+    ) throws {
         (self.layout, self.hosts, self.given, self.plan) = (layout, hosts, given, FilePlan(layout))
         let (network, current) = (try HostNetwork(), try layout.invocation().settings())
         let existing = try ExistingSettings(current, layout)
@@ -47,7 +53,7 @@ struct SiteChange {
             given["virtual-address"]?.first ?? (hosts.isEmpty ? current.given("virtual-address") : previous)
         try self.addVirtualAddress(installed, previous: previous)
         try self.addCertificates(certificates, previousVirtualAddress: previous)
-        try self.addSettings(previousVirtualAddress: previous)
+        try self.addSettings(previousVirtualAddress: previous, station: station)
     }
 
     private var name: String {
@@ -136,7 +142,7 @@ struct SiteChange {
         report("Warning: \(path.escaped) does not list \(address). Clients must connect by a name that it lists.")
     }
 
-    private mutating func addSettings(previousVirtualAddress: String?) throws {
+    private mutating func addSettings(previousVirtualAddress: String?, station: StationInvitation?) throws {
         var host = self.given.filter { SettingsText.hostKeys.contains($0.key) }.compactMapValues(\.first)
         if self.isNew { host["name"] = try self.name }
         // The advertised address follows `--hosts`, unless the operator has chosen another one, such as that of a NAT
@@ -163,13 +169,29 @@ struct SiteChange {
         for (key, values) in self.given.sorted(by: { $0.key < $1.key }) where !SettingsText.hostKeys.contains(key) {
             settings.set(key, to: Settings.namesInputFile(key) ? try self.copy(values, of: key) : values)
         }
-        if self.given["uplink-health-topic"] == nil, let id = self.given["uplink-client-id"]?.first,
+        if let station { try self.add(station, to: &settings) }
+        if station == nil, self.given["uplink-health-topic"] == nil, let id = self.given["uplink-client-id"]?.first,
             self.isNew || self.current.sources["uplink-to"] == nil
         {
             settings.set("uplink-health-topic", to: [(self.given["uplink-prefix"]?.first ?? "\(id)/") + "health"])
         }
         try settings.add(to: &self.plan, host: host)
         try self.security?.requireSecured(self.plan.settings(), flags: Set(self.given.keys))
+    }
+
+    private mutating func add(_ station: StationInvitation, to settings: inout any EditableSettings) throws {
+        var values: [String: [String]] = station.settings(in: self.layout)
+        if let key: String = values.keys.filter({ self.given[$0] != nil }).min() {
+            throw ValidationError("--\(key) comes from the invitation; omit it")
+        }
+        for (key, rules) in StationInvitation.defaultRules
+        where self.given[key] == nil && (self.isNew || self.current.sources["uplink-to"] == nil) {
+            values[key] = rules
+        }
+        for (key, list) in values.sorted(by: { $0.key < $1.key }) where !list.isEmpty || !self.isNew {
+            settings.set(key, to: list)
+        }
+        try station.addFiles(to: &self.plan)
     }
 
     /// Adds the join list, cluster key and replica settings that `--hosts` requires on a configured host.
