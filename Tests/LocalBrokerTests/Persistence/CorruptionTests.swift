@@ -194,10 +194,13 @@ struct CorruptionTests {
     }
 
     @Test("the checksum of a known row has the expected value, whether it is computed in SQL or in Swift")
-    func format() throws {
-        let checksum = try Database(path: ":memory:").integer("SELECT row_checksum(7, 'a topic name', x'0102', NULL)")
-        #expect(checksum == Int(RowChecksum.of([.integer(7), .text("a topic name"), .blob([1, 2]), .null])))
-        #expect(checksum == -1_113_520_285)
+    func format() async throws {
+        try await TemporaryDirectory.with { directory in
+            let database = try Database(path: directory + "/empty.db")
+            let checksum = try database.integer("SELECT row_checksum(7, 'a topic name', x'0102', NULL)")
+            #expect(checksum == Int(RowChecksum.of([.integer(7), .text("a topic name"), .blob([1, 2]), .null])))
+            #expect(checksum == -1_113_520_285)
+        }
     }
 }
 
