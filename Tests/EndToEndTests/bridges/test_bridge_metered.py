@@ -27,7 +27,7 @@ from support.certificates import make_authority
 from support.console import metrics
 from support.dunlin import Client, until
 from support.node_status import status
-from support.scripted_remote import STANDALONE, ScriptedRemote, rule, send, settings, start_gateway
+from support.scripted_remote import STANDALONE, ScriptedRemote, reload, rule, send, settings, start_gateway
 from support.tiers import full_only
 
 OFFER = b"\x26" + wire.text("dunlin-compression") + wire.text("zstd")
@@ -97,6 +97,17 @@ def test_a_service_that_refuses_user_properties_still_gets_mqtt_5(gateway):
         second = remote.accept()
         assert second.version == 5 and "UserProperty" not in second.properties
         wait_for_bridge(node, state="connected", compressed=False)
+
+
+def test_a_reload_ends_the_long_pause_after_a_refused_login(gateway):
+    with ScriptedRemote() as remote:
+        node = gateway(remote.url)
+        # Without the reloads, the last pauses would take minutes.
+        for _ in range(12):
+            assert remote.attempt().connack(0x86).remaining() == []
+            reload(node, hq=settings(remote.url))
+        remote.accept()
+        wait_for_bridge(node, state="connected")
 
 
 def test_a_proxy_that_cannot_parse_the_stream_gets_plain_mqtt_and_no_message_is_blamed(gateway):

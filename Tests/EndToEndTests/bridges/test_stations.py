@@ -7,6 +7,7 @@ import subprocess
 import pytest
 import yaml
 
+from support import dunlin
 from support.bridges import wait_for_bridge
 from support.console import FREE, metrics
 from support.control_socket import query
@@ -156,6 +157,33 @@ def test_an_uplink_that_was_configured_by_hand_is_never_well_while_it_is_away(cl
     wait_for_states([node], **{"gateway-7": "offline"})
     change(node, "stations", "remove", "gateway-7")
     assert "station" not in admin(node, "role", "list").stdout
+
+
+@pytest.mark.full
+def test_stations_and_headquarters_of_the_last_release_work_with_this_one(cluster, tmp_path, monkeypatch):
+    def station(name, node):
+        add_user(new, name, password="secret", roles=["sites"])
+        change(new, "stations", "add", name)
+        flags = ["--uplink-to", f"mqtt://{node.host}", "--uplink-client-id", name, "--uplink-user", name]
+        flags += ["--uplink-password-file", str(tmp_path / "password"), "--uplink-health-topic", f"{name}/health"]
+        return cluster.node(name, flags=[*flags, "--uplink-out", "plant/#"], ports=STANDALONE)
+
+    (tmp_path / "password").write_text("secret")
+    new = secured_node(cluster, tmp_path)
+    set_role(new, "sites", write=["plant/#"])
+    with monkeypatch.context() as patch:
+        patch.setattr(dunlin, "BINARY", dunlin.OLD_BINARY)
+        old = secured_node(cluster, tmp_path, join=[new])
+        wait_for_links(old, new)
+        earlier = station("ps01", new)
+    current = station("ps02", old)
+    wait_for_states([new], ps01="ok", ps02="ok")
+    assert [item["node"] for item in stations(new).values()] == [new.name, old.name]
+    send(current, "plant/flow", b"310")
+    wait_for_bridge(current, "uplink", sent=1, queued_messages=0, rejected=0)
+    for node in (earlier, current):
+        node.kill()
+    wait_for_states([new], ps01="offline", ps02="offline")
 
 
 def test_a_stations_figures_are_shown_and_its_text_cannot_control_the_terminal(cluster, tmp_path):
