@@ -37,7 +37,9 @@ struct ZstdStreamTests {
         let blocks = [[UInt8]](repeating: [0x02, 0x00, 0x04, 0x00], count: 10_000).joined()
         broker.channel.pipeline.fireChannelRead(ByteBuffer(bytes: [0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x28] + blocks))
         #expect(broker.pieces.count == 16 && broker.stream.hasInput && !broker.hasFailed)
-        #expect(broker.channel.options.last { $0.option is ChannelOptions.Types.AutoReadOption }?.value as? Bool == false)
+        #expect(
+            broker.channel.options.last { $0.option is ChannelOptions.Types.AutoReadOption }?.value as? Bool == false
+        )
     }
 
     @Test("a stream that asks for a larger window is refused")

@@ -57,6 +57,7 @@ def offer(stack, node, name):
     return raw, OFFER in body
 
 
+@pytest.mark.sanitize
 @pytest.mark.parametrize("scheme", ["mqtt", "wss", full_only("mqtts"), full_only("ws")])
 def test_two_dunlins_compress_both_directions_by_default(cluster, gateway, tmp_path, scheme):
     authority = make_authority(tmp_path, [REMOTE_ADDRESS])
@@ -159,13 +160,11 @@ def test_a_compressed_station_takes_less_than_450_kib_at_headquarters(cluster, t
     authority = make_authority(tmp_path, ["127.0.0.1"])
     node = cluster.node(flags=[*authority.flags, "--memory-mark", "1G"], ports=STANDALONE | {"mqtts": 0})
     context, noise = ssl.create_default_context(cafile=authority.certificate), random.Random(1).randbytes(10_000)
+    encrypt = functools.partial(context.wrap_socket, server_hostname="127.0.0.1")
     before, count = wire.resident_bytes(node), 200
     with contextlib.ExitStack() as stack:
         for number in range(count):
-            address = ("127.0.0.1", node.ports["mqtts"])
-            raw = stack.enter_context(
-                wire.Raw(address, lambda end: context.wrap_socket(end, server_hostname=address[0]))
-            )
+            raw = stack.enter_context(wire.Raw(("127.0.0.1", node.ports["mqtts"]), encrypt))
             raw.connect(f"ps{number}", props=OFFER)
             # The messages come back, so both windows fill.
             raw.send(FRAME + raw_block(wire.subscribe(f"ps{number}")))

@@ -47,9 +47,9 @@ class Site:
         self.context = ssl.create_default_context(cafile=self.authority.certificate)
         self.nodes = []
 
-    def start(self, *flags):
+    def start(self, *flags, mark=HOST_BYTES * 4 // 5):
         name = f"gateway{len(self.nodes)}"
-        flags = [*self.authority.flags, "--memory-mark", str(HOST_BYTES * 4 // 5), *flags]
+        flags = [*self.authority.flags, "--memory-mark", str(mark), *flags]
         if "--data" not in flags:
             flags += ["--data", str(self.folder / name)]
         ports = {"mqtt": 0, "mqtts": 0, "ws": 0, "wss": 0}
@@ -234,3 +234,22 @@ def test_a_rollout_continues_at_the_partner(site, event):
         assert device.is_resumed
         expect_image(device, 1)
     assert peak_bytes(second) < HOST_BYTES * 2 // 3
+
+
+@pytest.mark.sanitize
+def test_shards_and_nodes_share_a_retained_image_through_a_failover(site):
+    # A sanitizer multiplies the node's memory.
+    first, second = (site.start(mark=8 << 30) for _ in range(2))
+    wait_for_copies(site.nodes)
+    devices = [site.connect(first, f"device{number}", scheme) for number, scheme in enumerate(["mqtt", "wss"] * 10)]
+    for number, device in enumerate(devices):
+        if number == len(devices) // 2:
+            site.publish(first, retain=True)
+        device.send(subscribe("firmware", options=1, version=4))
+        assert device.packet()[0] == SUBACK
+    for device in devices[::3]:
+        expect_image(device, 1)
+    wait_for_copies(site.nodes)
+    first.kill()
+    for number in (1, 2, 4, 5):
+        expect_image(site.connect(second, f"device{number}"), 1)
