@@ -20,22 +20,23 @@ final class Connection: ChannelInboundHandler {
     static let maximumUnauthenticatedBytes = 8 * 1024
 
     // The fields that every delivery uses, kept close together: a fan-out to a thousand clients is limited by cache
-    // misses rather than by CPU time.
+    // misses rather than by CPU time. Each exclusivity check would add 75 instructions to a message, and a number or
+    // reference that is only read or assigned needs none.
 
     let shard: Shard
     @exclusivity(unchecked) var session: Session?
     @exclusivity(unchecked) var outbound = SendBuffer()
     /// The connection will be flushed at the end of the tick.
-    var isDirty = false
+    @exclusivity(unchecked) var isDirty = false
     /// Whether the listener has a mount point, restricts the QoS or the retain flag, or belongs to a bridge.
     let checksMessages: Bool
     /// Whether this connection is the broker's end of a `BridgeSessionConnection`.
     let isBridgeLink: Bool
     /// Whether sending the session's queued messages is suspended.
     @exclusivity(unchecked) var isParked: Bool = false
-    var version = ProtocolVersion.v311
+    @exclusivity(unchecked) var version = ProtocolVersion.v311
     /// The largest packet that the client accepts, in bytes. [MQTT-3.1.2-24]
-    var maximumPacketSize = FrameScanner.packetSizeMax
+    @exclusivity(unchecked) var maximumPacketSize = FrameScanner.packetSizeMax
     /// The socket's file descriptor, for direct writes. It is -1 if writes must use the pipeline or the socket has
     /// closed.
     private(set) var descriptor: CInt = -1
@@ -59,11 +60,11 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) private var isBare: Bool
     /// Nil unless the client is a bridge whose offer of compression was accepted.
     var compression: ConnectionCompression?
-    private(set) var id: UInt64 = 0
+    @exclusivity(unchecked) private(set) var id: UInt64 = 0
     var remote = RemoteEndpoint(nil)
     var will: StoredWill?
     /// The connection's epoch in the `ConnectionLog`; 0 if it is not recorded there.
-    var epoch: UInt64 = 0
+    @exclusivity(unchecked) var epoch: UInt64 = 0
     @exclusivity(unchecked) var inbound: ReceiveBuffer
     /// What the client asked for in CONNECT.
     var connect = AcceptedConnect()
@@ -94,7 +95,7 @@ final class Connection: ChannelInboundHandler {
     var isReplaying: Bool = false
     var isAtVirtualAddress: Bool = false
     /// Nil unless live messages may have to wait for retained ones.
-    var retainedGate: RetainedGate?
+    @exclusivity(unchecked) var retainedGate: RetainedGate?
     /// Nil without `--failover-replay`.
     @exclusivity(unchecked) var replay: ReplayProgress?
     var willGate: WillGate?

@@ -52,7 +52,8 @@ final class RetainedGate {
     private(set) var reliableCount: Int = 0
     private var messages: SessionQueue = SessionQueue()
     /// For each topic, the position of the first held message that replaced its retained message.
-    private var firstUpdates: [[UInt8]: Int] = [:]
+    /// It needs no exclusivity checks, because no other code runs while it changes.
+    @exclusivity(unchecked) private var firstUpdates: [[UInt8]: Int] = [:]
 
     var isEmpty: Bool { self.byteCount == 0 }
     var pausesQueue: Bool { self.pausingCount > 0 }
