@@ -172,7 +172,9 @@ def test_a_bridge_tries_its_addresses_in_order(gateway, remote):
 )
 def test_a_refused_bridge_falls_back_to_older_mqtt_versions_and_then_starts_again_with_mqtt_5(gateway, remote, answer):
     node = gateway(remote.url)
-    for level in [5, 4 | BRIDGE_BIT, 4, 5, 4 | BRIDGE_BIT]:
+    # A remote that only closes may have objected to the offer of compression, so MQTT 5 is also tried without it.
+    current = [5] if answer else [5, 5]
+    for level in [*current, 4 | BRIDGE_BIT, 4, *current, 4 | BRIDGE_BIT]:
         with remote.attempt() as connection:
             assert connection.level == level
             connection.send(answer if level == 5 or not answer else packet(CONNACK, b"\0\1"))

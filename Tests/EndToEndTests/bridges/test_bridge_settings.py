@@ -76,7 +76,7 @@ def test_the_examples_in_the_guide_are_valid(run):
         ("in:\n      - #", "line 7: bridges.hq.in:", "must be quoted"),
         ("in:\n      - a\n      - {topics: b/+, as: c/#}", "line 8: bridges.hq.in:", "same wildcards"),
         ("in: [{topics: a, qos: 3}]", "line 6: bridges.hq.in.qos:", "0, 1 or 2"),
-        ("in: [{topic: a}]", "line 6: bridges.hq.in:", "topics, except, as and qos"),
+        ("in: [{topic: a}]", "line 6: bridges.hq.in:", "topics, except, as, qos and urgent"),
         (f"\n  b: {{to: '{ADDRESS}', out: a}}", "line 7: bridges.b.client-id:", "required"),
         (f"\n  b: {{to: '{ADDRESS}', out: a, client-id: g7}}", "line 7: bridges.b.client-id:", "its own client-id"),
     ],

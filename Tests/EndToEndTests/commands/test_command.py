@@ -258,7 +258,7 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     paths |= {"tls-crl", "log-file"}
     paths |= {"uplink-password-file", "uplink-tls-ca", "uplink-tls-cert", "uplink-tls-key"}
     # These are validated together, as a bridge; see test_bridge_settings.py.
-    texts |= {"uplink-to", "uplink-client-id", "uplink-out", "uplink-in", "uplink-user"}
+    texts |= {"uplink-to", "uplink-client-id", "uplink-out", "uplink-in", "uplink-urgent", "uplink-user"}
     texts |= {"uplink-health-topic", "uplink-state-topic"}
     # Errors must not quote these; see test_identity_settings.py.
     texts |= {"cluster-secret", "auth-url", "auth-acl-url", "auth-superuser-url", "jwt-key-url"}

@@ -254,8 +254,8 @@ def test_prometheus_reads_three_nodes(cluster, tmp_path):
         panels = json.loads(DASHBOARD.read_text())["panels"]
         for target in [target for panel in panels for target in panel["targets"]]:
             expression = target["expr"].replace("$job", "dunlin").replace("$__rate_interval", "5s")
-            # Skip expressions that match only during a fault, or that need storage, replicas or bridges.
-            if any(word in expression for word in ["> 0", "storage", "replica", "bridge"]):
+            # Skip expressions that match only during a fault, or that need storage, replicas, bridges or stations.
+            if any(word in expression for word in ["> 0", "storage", "replica", "bridge", "station"]):
                 continue
             until(lambda: query(expression), expression)  # noqa: B023
         assert query("ALERTS") == []
