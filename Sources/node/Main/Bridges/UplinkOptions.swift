@@ -126,3 +126,7 @@ struct UplinkOptions: ParsableArguments {
         return text
     }
 }
+
+extension Seconds: SettingForm where Value == Int {
+    static var valid: String { "a whole number of seconds, such as 10" }
+}
