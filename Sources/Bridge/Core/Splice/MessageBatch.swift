@@ -5,7 +5,7 @@ import Protocol
 /// those cost more than a small message itself.
 ///
 /// With `batch-time`, the first message of a batch waits for that long. Without it, messages wait only while an earlier
-/// write is on its way, as in Nagle's algorithm, and for at most one round trip. A lone message then leaves at once.
+/// write is in flight, as in Nagle's algorithm, and for at most one round trip. A lone message then leaves at once.
 ///
 /// The batch comes before `OutgoingFlow`, so its messages keep their order, and no timeout or rate limit counts them.
 /// They are in flight for the local broker, which keeps them until the remote broker has acknowledged them.
@@ -30,7 +30,7 @@ struct MessageBatch {
     private var arrivals: [NIODeadline] = []
     /// How many of the messages occupy the local broker's window.
     private var windowSlots: Int = 0
-    /// Until when the latest write counts as on its way, if it has no acknowledgement to show that.
+    /// Until when the latest write counts as in flight, if it has no acknowledgement to show that.
     private var busyUntil: NIODeadline = .distantPast
 
     init(plan: BridgePlan, setup: SpliceSetup) {
