@@ -1,5 +1,6 @@
 import NIOCore
 public import Protocol
+import Support
 import Synchronization
 
 /// The server's acknowledgement of a published message.
@@ -61,7 +62,7 @@ extension MQTTClient {
 
     /// Waits until all enqueued messages are acknowledged or the client ends.
     ///
-    /// - Throws: `timeout` if no message is acknowledged for `responseSeconds`.
+    /// - Throws: `timeout` if no message is acknowledged for `responseTimeout`.
     package func drain() async throws {
         var smallest: Int = .max
         var deadline: NIODeadline = .distantFuture
@@ -75,7 +76,7 @@ extension MQTTClient {
             if backlog == 0 { return }
             if backlog < smallest {
                 smallest = backlog
-                deadline = NIODeadline.now() + TimeAmount.seconds(Int64(self.configuration.responseSeconds))
+                deadline = NIODeadline.now() + self.configuration.responseTimeout.settingTime
             }
             // This runs once, before a command exits. Polling avoids a check for waiters on every acknowledgement.
             try await Task.sleep(for: .milliseconds(10))

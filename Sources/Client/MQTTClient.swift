@@ -81,12 +81,6 @@ public final class MQTTClient: Service, Sendable {
         _ = self.mailbox.post(.call { $0.end(publishesWill: publishesWill) })
     }
 
-    /// An earlier name of `stop(publishesWill:)`.
-    @_documentation(visibility: internal)
-    public func end(publishesWill: Bool = false) {
-        self.stop(publishesWill: publishesWill)
-    }
-
     /// Messages that match no active subscription, such as those of a session resumed after a restart.
     public var unclaimed: MQTTMessages {
         self.unclaimedFeed.setRead()

@@ -11,10 +11,7 @@ public struct MQTTStatistics: Hashable, Sendable {
     public var bytesSent: UInt64 = 0
     public var bytesReceived: UInt64 = 0
     /// The number of queued outgoing messages.
-    public var messagesQueued: Int { self.messagesWaiting }
-    /// An earlier name of `messagesQueued`.
-    @_documentation(visibility: internal)
-    public var messagesWaiting = 0
+    public var messagesQueued: Int = 0
     /// The number of messages sent but not yet acknowledged.
     public var messagesInFlight = 0
 }

@@ -4,6 +4,7 @@ package import Gossip
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 import Synchronization
 
 /// Draining: a stopping node first redirects its clients to other nodes.
@@ -16,7 +17,7 @@ extension ClusterNode {
     func announceEnd(hint: String) async {
         self.state.withLock { $0.isLeaving = true }
         await self.virtualAddress?.releaseBeforeStop(self.statusCollector)
-        let seconds = self.configuration.drainNoticeSeconds
+        let seconds = self.configuration.drainNotice.settingSeconds
         guard seconds > 0 else { return }
         self.logger.notice(
             "shutdown announced; /readyz returns 503, but clients are accepted for another \(seconds) s\(hint)"
@@ -37,7 +38,7 @@ extension ClusterNode {
                 NodeLifecycle.Handover(sessionsLeft: await self.broker.persistentSessionCount())
             )
         }
-        let duration: TimeAmount = .seconds(Int64(self.configuration.drainSeconds))
+        let duration: TimeAmount = self.configuration.drain.settingTime
         self.handover.finish(await self.lifecycle(drainHint: hint).drain(over: duration, to: servers))
     }
 

@@ -3,6 +3,7 @@ package import DunlinControl
 import Gossip
 import LocalBroker
 import NIOCore
+import Support
 import Synchronization
 
 extension ClusterNode {
@@ -23,7 +24,7 @@ extension ClusterNode {
         router.add(DismissRequest.self, self.dismissHandler)
         router.add(HandoverRequest.self) { [broker, handover, configuration] _ in
             var response = await handover.report(of: broker)
-            response.plannedSeconds = configuration.drainNoticeSeconds + configuration.drainSeconds
+            response.plannedSeconds = configuration.drainNotice.settingSeconds + configuration.drain.settingSeconds
             return response
         }
         self.addVirtualAddressCommands(to: &router)

@@ -29,13 +29,6 @@ public struct ClusterNodeStatus: Sendable, Encodable {
         public var reason: String?
         public var roundTripMilliseconds: Double?
         public var queuedMessages: Int
-
-        /// An earlier name of `isInSync`.
-        @_documentation(visibility: internal)
-        public var isInStep: Bool {
-            get { self.isInSync }
-            set { self.isInSync = newValue }
-        }
     }
 
     public var name: String { self.response.node.name }
@@ -44,9 +37,6 @@ public struct ClusterNodeStatus: Sendable, Encodable {
     public var links: [Link] { self.response.links?.peers.map(Link.init) ?? [] }
     /// The reasons that the node is not ready for clients. The array is empty if it is ready.
     public var readinessProblems: [String] { Readiness.obstacles(self.response) }
-    /// An earlier name of `readinessProblems`.
-    @_documentation(visibility: internal)
-    public var obstacles: [String] { self.readinessProblems }
 
     public func encode(to encoder: any Encoder) throws { try self.response.encode(to: encoder) }
 }

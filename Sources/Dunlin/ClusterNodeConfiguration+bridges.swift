@@ -1,6 +1,7 @@
 import DunlinBridge
 import DunlinBridgeCore
 import LocalBroker
+import Support
 
 /// What the bridges' settings mean for the node and its broker.
 extension ClusterNodeConfiguration {
@@ -37,7 +38,7 @@ extension ClusterNodeConfiguration {
             policies[bridge.name] = BridgeSessionPolicy(
                 queueBytes: bridge.queueBytes ?? defaultBytes,
                 dropsOldest: bridge.queueFull == .dropOldest,
-                maximumAgeSeconds: bridge.queueAgeSeconds,
+                maximumAgeSeconds: bridge.queueAge?.settingSeconds,
                 upgradesQoS: bridge.upgradesQoS
             )
             // `bridgePlans` reports invalid settings.

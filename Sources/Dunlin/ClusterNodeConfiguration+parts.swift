@@ -80,7 +80,7 @@ extension ClusterNodeConfiguration {
     }
 
     var gossipTiming: GossipProfile {
-        switch self.gossipPace {
+        switch self.gossipProfile {
         case .lan: .lan
         case .wan: .wan
         case .local: .local

@@ -40,8 +40,8 @@ extension ClusterNodeConfiguration {
                 "failoverReplayFilters must be topic filters outside $SYS and $share, unlike '\(filter.logged)'"
             )
         }
-        guard Self.replaySecondsRange.contains(self.failoverReplaySeconds) else {
-            throw Self.wrong("failoverReplaySeconds must be from 1 to 3600")
+        guard Self.replaySecondsRange.contains(self.failoverReplay.settingSeconds) else {
+            throw Self.wrong("failoverReplay must be from 1 to 3600 seconds")
         }
         guard Self.replayBytesRange.contains(self.failoverReplayBytes) else {
             throw Self.wrong("failoverReplayBytes must be from 64 KiB to 1 GiB")
@@ -79,7 +79,8 @@ extension ClusterNodeConfiguration {
     private func validateNumbers() throws(ClusterNodeError) {
         let numbers = [
             ("gossipPort", self.gossipPort, 0...65_535), ("linkPort", self.linkPort, 0...65_535),
-            ("linkCompression", self.linkCompression, 1...19), ("drainSeconds", self.drainSeconds, 0...3600),
+            ("linkCompression", self.linkCompression, 1...19),
+            ("drain, in seconds,", self.drain.settingSeconds, 0...3600),
             ("replicas", self.replicas, 0...3),
         ]
         for case (let setting, let number?, let range) in numbers where !range.contains(number) {

@@ -3,6 +3,8 @@ public import LocalBroker
 public import Logging
 
 /// The configuration of a ``ClusterNode``. Its properties correspond to the flags of the `node` command.
+///
+/// Durations are rounded up to whole seconds.
 public struct ClusterNodeConfiguration: Sendable {
     /// The configuration of the node's broker, including listeners, authentication and storage.
     public var broker = BrokerConfiguration()
@@ -46,23 +48,17 @@ public struct ClusterNodeConfiguration: Sendable {
     /// A label of up to 255 bytes that separates this cluster's gossip from others. It must match on every node.
     public var gossipLabel: String?
     /// The timing profile for failure detection. Defaults to `.lan`.
-    public var gossipProfile: GossipPace {
-        get { self.gossipPace }
-        set { self.gossipPace = newValue }
-    }
-    /// An earlier name of `gossipProfile`.
-    @_documentation(visibility: internal)
-    public var gossipPace = GossipPace.lan
+    public var gossipProfile: GossipPace = .lan
     /// The maximum UDP payload for gossip, in bytes. Defaults to 1,400. Lower it for tunnels.
     public var gossipPacketBytes = 1400
     /// Whether outgoing gossip is compressed when that makes it smaller. Defaults to `false`.
     public var compressesGossip = false
     /// The zstd level for cluster links, from 1 to 19. Defaults to 1; `nil` disables compression.
     public var linkCompression: Int? = 1
-    /// The period over which a stopping node redirects its clients, in seconds. Defaults to 3.
-    public var drainSeconds = 3
-    /// How long a stopping node returns 503 from `/readyz` while still accepting clients, in seconds. Defaults to 0.
-    public var drainNoticeSeconds = 0
+    /// The period over which a stopping node redirects its clients. Defaults to 3 seconds; the maximum is one hour.
+    public var drain: Duration = .seconds(3)
+    /// How long a stopping node returns 503 from `/readyz` while still accepting clients. Defaults to `.zero`.
+    public var drainNotice: Duration = .zero
     /// The IPv4 address that keepalived moves between the hosts of a gateway pair. Defaults to `nil`.
     ///
     /// The node reports which host holds it, and passes it to its partner before it stops.
@@ -83,8 +79,8 @@ public struct ClusterNodeConfiguration: Sendable {
     ///
     /// The default is none. Use the same filters on all nodes.
     public var failoverReplayFilters: [String] = []
-    /// The time within which a subscriber must return to get a replay, from 1 to 3,600 seconds. The default is 120.
-    public var failoverReplaySeconds: Int = 120
+    /// The time within which a subscriber must return to get a replay, up to one hour. Defaults to two minutes.
+    public var failoverReplay: Duration = .seconds(120)
     /// The memory for the messages that this node can replay, from 64 KiB to 1 GiB, in bytes. The default is 16 MiB.
     public var failoverReplayBytes: Int = 16 << 20
 

@@ -16,24 +16,11 @@ extension ClusterNodeConfiguration {
         /// The CA certificates in memory. If set, `caFile` is ignored.
         public var caPEM: InMemoryPEM?
 
-        /// An earlier name of `caFile`.
-        @_documentation(visibility: internal)
-        public var authorityFile: String {
-            get { self.caFile }
-            set { self.caFile = newValue }
-        }
-
         /// Creates link certificates from the paths of PEM files.
         public init(certificateFile: String, privateKeyFile: String, caFile: String) {
             self.certificateFile = certificateFile
             self.privateKeyFile = privateKeyFile
             self.caFile = caFile
-        }
-
-        /// The same initializer with an earlier label.
-        @_documentation(visibility: internal)
-        public init(certificateFile: String, privateKeyFile: String, authorityFile caFile: String) {
-            self.init(certificateFile: certificateFile, privateKeyFile: privateKeyFile, caFile: caFile)
         }
 
         /// Creates link certificates in memory. Their paths are empty.

@@ -31,20 +31,6 @@ struct ClientSettingsTests {
         }
     }
 
-    @Test("a fraction of a second does not become zero")
-    func rounding() {
-        var configuration = MQTTClientConfiguration(servers: [])
-        configuration.keepAlive = .milliseconds(1)
-        configuration.responseTimeout = .milliseconds(1500)
-        configuration.reconnect.firstPause = .milliseconds(250)
-        #expect(configuration.keepAliveSeconds == 1)
-        #expect(configuration.responseTimeout == .seconds(2))
-        #expect(configuration.reconnect.firstPauseSeconds == 0.25)
-        #expect(configuration.reconnect.longestPause == .seconds(30))
-        #expect(MQTTClientConfiguration.SessionLife.persistent(expiry: .milliseconds(1)) == .kept(seconds: 1))
-        #expect(MQTTClientConfiguration.SessionLife.persistent(expiry: nil) == .kept(seconds: .max))
-    }
-
     @Test("a client with extremely long durations connects, and can be stopped while it waits to reconnect")
     func extremes() async throws {
         try await TestServer.run { server in
@@ -53,9 +39,7 @@ struct ClientSettingsTests {
             configuration.responseTimeout = Self.longest
             configuration.session = .persistent(expiry: Self.longest)
             configuration.reconnect.firstPause = Self.longest
-            configuration.reconnect.longestPauseSeconds = .infinity
-            #expect(configuration.keepAlive == .seconds(65_535))
-            #expect(configuration.reconnect.longestPause == configuration.reconnect.firstPause)
+            configuration.reconnect.longestPause = Self.longest
             try await MQTTClient.withClient(configuration) { client in
                 try await client.publish(Message("a", "x", qos: .atLeastOnce))
                 await server.disconnect("c")
@@ -74,18 +58,5 @@ struct ClientSettingsTests {
             let error = await #expect(throws: MQTTError.self) { try await MQTTClient(configuration).run() }
             #expect(error?.code == .invalidConfiguration)
         }
-    }
-
-    @Test("both spellings of a setting refer to the same value")
-    func spellings() {
-        let options = ReadingOptions(keepsSubscription: true, requiresAllFilters: false)
-        #expect(options == ReadingOptions(keeps: true, needsAll: false))
-        var changed = ReadingOptions()
-        #expect(changed == ReadingOptions(bufferCount: 10_000))
-        (changed.keepsSubscription, changed.requiresAllFilters) = (true, false)
-        #expect(changed == options)
-        var reconnect = Reconnect()
-        (reconnect.isEnabled, reconnect.requiresInitialConnection) = (false, true)
-        #expect(!reconnect.isOn && reconnect.endsWithoutFirst)
     }
 }

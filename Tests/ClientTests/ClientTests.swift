@@ -63,7 +63,7 @@ struct ClientTests {
                 }
                 // A server whose certificate has no trusted CA is rejected.
                 var untrusting = server.client("c", listener: "tls", over: .tls)
-                untrusting.reconnect.isOn = false
+                untrusting.reconnect.isEnabled = false
                 let error = await #expect(throws: MQTTError.self) { try await Self.talk(untrusting) }
                 #expect(error?.code == .notConnected)
                 #expect(error?.description.contains("certificate verify failed") == true)
@@ -79,7 +79,7 @@ struct ClientTests {
                 privateKeyFile: certificates.keyFile
             )
             tls.clientCertificates = .required
-            tls.authorityFile = certificates.caFile
+            tls.caFile = certificates.caFile
             let signed = try certificates.sign("press-4")
             try certificates.write(signed.certificatePEM, to: "client.pem")
             try certificates.write(signed.keyPEM, to: "client-key.pem")
@@ -88,7 +88,7 @@ struct ClientTests {
             } _: { server in
                 var configuration = server.client("c", over: .tls)
                 configuration.tls.trustFile = certificates.caFile
-                configuration.reconnect.isOn = false
+                configuration.reconnect.isEnabled = false
                 // Without a certificate, the connection fails.
                 await #expect(throws: MQTTError.self) { try await Self.talk(configuration) }
                 configuration.tls.certificateFile = certificates.path("client.pem")
@@ -102,7 +102,7 @@ struct ClientTests {
     func reconnects() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
-            configuration.session = .kept(seconds: 60)
+            configuration.session = .persistent(expiry: .seconds(60))
             try await MQTTClient.withClient(configuration) { client in
                 try await client.subscribe(to: Subscription(filter: "a", maximumQoS: .exactlyOnce)) { messages in
                     var iterator = messages.makeAsyncIterator()
@@ -122,7 +122,7 @@ struct ClientTests {
     func lostSession() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
-            configuration.session = .kept(seconds: 60)
+            configuration.session = .persistent(expiry: .seconds(60))
             try await MQTTClient.withClient(configuration) { client in
                 try await client.subscribe(to: Subscription(filter: "a", maximumQoS: .atLeastOnce)) { messages in
                     var iterator = messages.makeAsyncIterator()
@@ -215,8 +215,8 @@ struct ClientTests {
             port = server.broker.address(ofListener: "mqtt")?.port ?? 0
         }
         var configuration = MQTTClientConfiguration(servers: [ServerAddress(.tcp, host: host, port: port)])
-        configuration.reconnect.firstPauseSeconds = 0.01
-        configuration.reconnect.longestPauseSeconds = 0.02
+        configuration.reconnect.firstPause = .seconds(0.01)
+        configuration.reconnect.longestPause = .seconds(0.02)
         configuration.logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         try await MQTTClient.withClient(configuration) { client in
             // The client may connect before a subscriber could, so the messages are retained.
@@ -258,7 +258,7 @@ struct ClientTests {
     func slowReader() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
-            configuration.keepAliveSeconds = 4
+            configuration.keepAlive = .seconds(4)
             try await MQTTClient.withClient(configuration) { client in
                 try await client.subscribe(to: Subscription(filter: "a", maximumQoS: .atLeastOnce)) { messages in
                     for number in 0..<2 { try await client.publish(Message("a", "\(number)", qos: .atLeastOnce)) }
@@ -314,7 +314,7 @@ struct ClientTests {
         struct Failure: Error {}
         try await TestServer.run { server in
             var configuration = server.client("c")
-            configuration.session = .kept(seconds: 60)
+            configuration.session = .persistent(expiry: .seconds(60))
             let orders = Subscription(filter: "orders", maximumQoS: .exactlyOnce)
             await #expect(throws: Failure.self) {
                 try await MQTTClient.withClient(configuration) { client in

@@ -17,8 +17,8 @@ struct ConnectionAttemptTests {
         defer { listener.close(promise: nil) }
         let server = ServerAddress(transport, host: "127.0.0.1", port: listener.localAddress?.port)
         var configuration = MQTTClientConfiguration(servers: [server])
-        configuration.responseSeconds = 1
-        configuration.reconnect.isOn = false
+        configuration.responseTimeout = .seconds(1)
+        configuration.reconnect.isEnabled = false
         let client = MQTTClient(configuration)
         let error = await #expect(throws: MQTTError.self) { try await client.run() }
         #expect(error?.description.contains("timed out") == true)

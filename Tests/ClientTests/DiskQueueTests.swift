@@ -10,7 +10,7 @@ import Testing
 struct DiskQueueTests {
     private static func configuration(_ server: TestServer, _ directory: String) -> MQTTClientConfiguration {
         var configuration = server.client("c")
-        configuration.session = .kept(seconds: 60)
+        configuration.session = .persistent(expiry: .seconds(60))
         configuration.queue.directory = directory
         return configuration
     }
@@ -38,7 +38,7 @@ struct DiskQueueTests {
                 // The disk queue is now empty, so a later process has nothing to send.
                 try await MQTTClient.withClient(configuration) { client in
                     try await client.waitForConnection()
-                    #expect(client.statistics.messagesWaiting == 0)
+                    #expect(client.statistics.messagesQueued == 0)
                     #expect(client.statistics.messagesInFlight == 0)
                 }
             }

@@ -105,7 +105,8 @@ struct ReleasedQueueTests {
     }
 
     private static func processOrder(_ client: MQTTClient) async throws -> String? {
-        try await client.subscribe(to: "orders", options: .init(acknowledging: .manual, keeps: true)) { orders in
+        try await client.subscribe(to: "orders", options: .init(acknowledging: .manual, keepsSubscription: true)) {
+            orders in
             for try await order in orders {
                 #expect(await order.acknowledge())
                 return order.text
@@ -136,7 +137,7 @@ struct ReleasedQueueTests {
 
     private static func configuration(_ server: ServerAddress, _ directory: String) -> MQTTClientConfiguration {
         var configuration = MQTTClientConfiguration(servers: [server], clientID: "press-4")
-        configuration.session = .kept(seconds: 86_400)
+        configuration.session = .persistent(expiry: .seconds(86_400))
         configuration.queue.directory = directory
         configuration.learnsServers = false
         configuration.logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }

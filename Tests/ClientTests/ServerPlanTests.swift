@@ -13,7 +13,7 @@ struct ServerPlanTests {
         for seed in 0..<200 as Range<UInt64> {
             var generator = SplitMix64(seed: seed)
             var settings = Reconnect()
-            settings.longestPauseSeconds = 2
+            settings.longestPause = .seconds(2)
             var plan = ServerPlan(Self.servers, settings)
             for round in longest.indices {
                 var tried: [ServerAddress] = []

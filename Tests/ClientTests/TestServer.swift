@@ -52,7 +52,7 @@ struct TestServer {
             clientID: id
         )
         configuration.logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-        configuration.reconnect.firstPauseSeconds = 0.01
+        configuration.reconnect.firstPause = .seconds(0.01)
         return configuration
     }
 }

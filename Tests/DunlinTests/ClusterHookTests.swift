@@ -85,7 +85,7 @@ struct ClusterHookTests {
         for name in ["a", "b", "c"] {
             var configuration = ClusterNodeConfiguration.test(name, join: nodes.compactMap { $0.addresses["gossip"] })
             configuration.broker.hooks.publish = Self.hook(brokers)
-            configuration.broker.hooks.timeoutSeconds = 1
+            configuration.broker.hooks.timeout = .seconds(1)
             nodes.append(try await ClusterNode.start(configuration))
         }
         brokers.all.withLock { [nodes] all in all = nodes.map(\.broker) }

@@ -35,7 +35,6 @@ struct ClusterNodeTests {
         #expect(status.name == "a")
         #expect(status.links.map(\.name) == ["b"])
         #expect(status.links.first?.isConnected == true)
-        #expect(status.links.first?.isInSync == status.links.first?.isInStep)
         #expect(status.readinessProblems == [])
         let json = try JSONSerialization.jsonObject(with: JSONEncoder().encode(status)) as? [String: Any]
         #expect(Set((json ?? [:]).keys) == ["node", "broker", "gossip", "links"])

@@ -36,7 +36,7 @@ struct EmbeddedBridgeTests {
     ) async throws -> ClusterNode {
         var configuration = ClusterNodeConfiguration.test(name, join: join)
         // A stalled test process must not look like a dead node.
-        configuration.gossipPace = .wan
+        configuration.gossipProfile = .wan
         configuration.bridges = bridges
         return try await ClusterNode.start(configuration)
     }

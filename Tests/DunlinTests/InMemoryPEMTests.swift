@@ -161,7 +161,7 @@ struct InMemoryPEMTests {
             var gateway = ClusterNodeConfiguration.test("gateway")
             gateway.logger = self.log.logger
             gateway.bridges = [Self.bridge(identity, port: port)]
-            gateway.bridges[0].maximumRetrySeconds = 1
+            gateway.bridges[0].maximumRetry = .seconds(1)
             try await Self.run(gateway) { node in
                 let health = await node.health()
                 #expect(await health.contains { $0.alerts.contains { $0.message.contains("'gateway' of bridge hq") } })

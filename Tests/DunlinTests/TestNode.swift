@@ -9,8 +9,8 @@ extension ClusterNodeConfiguration {
         node.bindHost = "127.0.0.1"
         node.gossipPort = 0
         node.linkPort = 0
-        node.gossipPace = .local
-        node.drainSeconds = 0
+        node.gossipProfile = .local
+        node.drain = .zero
         node.broker.listeners = [.init(host: "127.0.0.1", port: 0)]
         node.broker.shards = 1
         node.logger.logLevel = .error

@@ -77,12 +77,12 @@ struct BridgeSettingsTests {
         (bridge.proxyPassword, bridge.proxyPasswordFile) = ("other", "ppw")
         (bridge.upgradesQoS, bridge.forwardsRetain, bridge.triesBridgeProtocol) = (false, false, false)
         (bridge.userName, bridge.password, bridge.passwordFile) = ("ann", "secret", "pw")
-        (bridge.authorityFile, bridge.certificateFile, bridge.privateKeyFile) = ("ca", "cert", "key")
+        (bridge.caFile, bridge.certificateFile, bridge.privateKeyFile) = ("ca", "cert", "key")
         (bridge.serverName, bridge.applicationProtocols, bridge.version) = ("name", ["mqtt"], .v311)
-        (bridge.keepAliveSeconds, bridge.sessionExpirySeconds) = (1, 2)
-        (bridge.queueBytes, bridge.queueFull, bridge.queueAgeSeconds) = (3, .dropNewest, 4)
+        (bridge.keepAlive, bridge.sessionExpiry) = (.seconds(1), .seconds(2))
+        (bridge.queueBytes, bridge.queueFull, bridge.queueAge) = (3, .dropNewest, .seconds(4))
         (bridge.maximumInflight, bridge.maximumPacketSize, bridge.messageRate) = (5, 6, 7)
-        (bridge.maximumRetrySeconds, bridge.acknowledgementTimeoutSeconds) = (8, 9)
+        (bridge.maximumRetry, bridge.acknowledgementTimeout) = (.seconds(8), .seconds(9))
         (bridge.stateTopic, bridge.localStateTopic) = ("remote", "local")
         bridge.healthTopic = "health"
         (bridge.service, bridge.bindAddress, bridge.nodes) = (.generic, "::1", ["n1", "n2"])
@@ -130,8 +130,8 @@ struct BridgeSettingsTests {
         let bridge = try #require(layer.bridges.first).configuration
         #expect(layer.problems == [])
         #expect(bridge.queueBytes == 2_097_152)
-        #expect(bridge.queueAgeSeconds == nil)
-        #expect(bridge.authorityFile == "ca")
+        #expect(bridge.queueAge == nil)
+        #expect(bridge.caFile == "ca")
     }
 
     @Test(

@@ -38,7 +38,7 @@ struct BrokerConfigurationTests {
         #expect(configuration.maximumTopicLength == 100)
         #expect(configuration.maximumSessions == 7)
         #expect(configuration.memoryMark == .share(0.5))
-        #expect(configuration.flapLimit == .init(connects: 5, withinSeconds: 6, holdOffSeconds: 8))
+        #expect(configuration.flapLimit == .init(connects: 5, within: .seconds(6), holdOff: .seconds(8)))
         #expect(try Self.configuration("--memory-mark=2G").memoryMark == .bytes(2 << 30))
         #expect(try Self.configuration("--memory-mark=off").memoryMark == .off)
         let rate = BrokerConfiguration.Rate(perSecond: 64 << 10, burst: 1 << 20)
@@ -57,8 +57,8 @@ struct BrokerConfigurationTests {
             "--response-information=r/%c",
             "--share-strategy=round-robin"
         )
-        #expect(configuration.maximumSessionExpiry == 60)
-        #expect(configuration.maximumKeepAlive == 30)
+        #expect(configuration.maximumSessionExpiryInterval == .seconds(60))
+        #expect(configuration.maximumKeepAliveInterval == .seconds(30))
         #expect(configuration.receiveMaximum == 5)
         #expect(configuration.topicAliasMaximum == 0)
         #expect(configuration.outboundTopicAliasMaximum == 1)
@@ -96,7 +96,7 @@ struct BrokerConfigurationTests {
         let standard = BrokerConfiguration()
         #expect(configuration.access.jwt == nil)
         #expect(configuration.access.allowsSCRAM == standard.access.allowsSCRAM)
-        #expect(configuration.maximumSessionExpiry == standard.maximumSessionExpiry)
+        #expect(configuration.maximumSessionExpiryInterval == standard.maximumSessionExpiryInterval)
         #expect(configuration.maximumPacketSize == standard.maximumPacketSize)
         #expect(configuration.maximumConnections == standard.maximumConnections)
         #expect(configuration.clientMessageRate == standard.clientMessageRate)

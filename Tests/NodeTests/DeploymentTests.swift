@@ -21,9 +21,9 @@ struct DeploymentTests {
     ///
     /// Migrating many sessions takes additional time. If the node is killed meanwhile, they remain in its storage and
     /// replica.
-    private static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
+    private static func stopTimeMax(drain: Swift.Duration) -> TimeAmount {
         let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
-        let clients = TimeAmount.seconds(Int64(drainSeconds)) + Connection.finishingTimeMax
+        let clients = TimeAmount(drain) + Connection.finishingTimeMax
         return clients + NodeLifecycle.handoverTimeout + links + GossipProfile.leaveTimeMax
     }
 
@@ -34,7 +34,7 @@ struct DeploymentTests {
     func stopTime(file: String, key: String) throws {
         let lines = try Self.text(file).split(separator: "\n").filter { $0.hasPrefix(key) }
         let seconds = try #require(lines.first.flatMap { Int64($0.dropFirst(key.count).filter(\.isNumber)) })
-        let stop = Self.stopTimeMax(drainSeconds: try NodeOptions.parse([]).configuration.drainSeconds)
+        let stop = Self.stopTimeMax(drain: try NodeOptions.parse([]).configuration.drain)
         // The margin is for the last writes, which can be slow on a busy disk.
         #expect(.seconds(seconds) >= stop + .seconds(5))
         #expect(lines.count == 1)
@@ -43,6 +43,6 @@ struct DeploymentTests {
     @Test("--drain-time sets the duration of a drain")
     func drainTime() throws {
         let node = try NodeOptions.parse(["--drain-time", "60"]).configuration
-        #expect(node.drainSeconds == 60)
+        #expect(node.drain == .seconds(60))
     }
 }

@@ -48,7 +48,7 @@ struct GossipOptionsTests {
     @Test("TLS for cluster links requires a certificate, a key and a CA file, and the error names any that are missing")
     func linkCertificates() throws {
         let cluster = try NodeOptions.parse(["--link-tls-cert=c", "--link-tls-key=k", "--link-tls-ca=a"]).cluster
-        #expect(cluster.linkCertificates == .init(certificateFile: "c", privateKeyFile: "k", authorityFile: "a"))
+        #expect(cluster.linkCertificates == .init(certificateFile: "c", privateKeyFile: "k", caFile: "a"))
         #expect(try NodeOptions.parse([]).cluster.linkCertificates == nil)
         let problems = try Self.problems("--link-tls-cert", "c")
         #expect(problems.first?.contains("link-tls-cert needs link-tls-key and link-tls-ca") == true)

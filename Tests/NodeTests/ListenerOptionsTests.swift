@@ -35,7 +35,7 @@ struct ListenerOptionsTests {
         #expect(listeners.map { $0.tls != nil } == [false, true, false, true])
         #expect(listeners.map { $0.webSocket != nil } == [false, false, true, true])
         let tls = try #require(listeners[1].tls)
-        #expect((tls.certificateFile, tls.privateKeyFile, tls.authorityFile) == ("c", "k", "a"))
+        #expect((tls.certificateFile, tls.privateKeyFile, tls.caFile) == ("c", "k", "a"))
         #expect(tls.clientCertificates == .required && tls.userNameFromCertificate && tls.minimumVersion == .v13)
         #expect(options.conflicts(given: []) == [])
     }

@@ -73,9 +73,9 @@ struct MessageArgumentsTests {
     @Test("node pub uses a persistent session with -c or -x, and otherwise a session that ends with the connection")
     func sessions() throws {
         #expect(try Self.settings().session == .connection)
-        #expect(try Self.settings("-c", "-i", "c").session == .kept(seconds: .max))
+        #expect(try Self.settings("-c", "-i", "c").session == .persistent(expiry: .seconds(UInt32.max)))
         #expect(try Self.settings("-c", "-i", "c").startsNewSession == false)
-        #expect(try Self.settings("-x", "60", "-i", "c").session == .kept(seconds: 60))
+        #expect(try Self.settings("-x", "60", "-i", "c").session == .persistent(expiry: .seconds(60)))
         #expect(try Self.settings("-x", "60", "-i", "c").startsNewSession)
         #expect(try Self.settings("-x", "60", "-i", "c").version == .v5)
         #expect(try Self.settings("-V", "mqttv31").clientID.isEmpty == false)

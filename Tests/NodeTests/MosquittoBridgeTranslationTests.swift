@@ -26,7 +26,7 @@ struct MosquittoBridgeTranslationTests {
     func defaults() throws {
         var expected = BridgeConfiguration(name: "hq", to: ["mqtt://hq:1883"], clientID: "gw.hq")
         expected.outgoing = [BridgeRule("a/#", qos: .atMostOnce)]
-        (expected.upgradesQoS, expected.version, expected.maximumRetrySeconds) = (false, .v311, 30)
+        (expected.upgradesQoS, expected.version, expected.maximumRetry) = (false, .v311, .seconds(30))
         expected.stateTopic = "$SYS/broker/connection/gw.hq/state"
         #expect(try self.bridge(Self.minimal) == expected)
     }
@@ -47,22 +47,22 @@ struct MosquittoBridgeTranslationTests {
             ($0.userName, $0.password) = ("hub/d/?v=1", "a \"b\" #c")
         }
         try expect("remote_password p", "bridge_certfile /c", "bridge_insecure true", "start_type automatic") { _ in }
-        try expect("cleansession true") { ($0.sessionExpirySeconds, $0.queueBytes) = (0, 0) }
-        try expect("cleansession true", "local_cleansession false") { $0.sessionExpirySeconds = 0 }
+        try expect("cleansession true") { ($0.sessionExpiry, $0.queueBytes) = (.zero, 0) }
+        try expect("cleansession true", "local_cleansession false") { $0.sessionExpiry = .zero }
         try expect("local_cleansession true") { $0.queueBytes = 0 }
         try expect("notification_topic up") { ($0.stateTopic, $0.localStateTopic) = ("up", "up") }
         try expect("notification_topic up", "notifications_local_only true") {
             ($0.stateTopic, $0.localStateTopic) = (nil, "up")
         }
         try expect("keepalive_interval 1", "restart_timeout 2 90 600") {
-            ($0.keepAliveSeconds, $0.maximumRetrySeconds) = (5, 90)
+            ($0.keepAlive, $0.maximumRetry) = (.seconds(5), .seconds(90))
         }
         try expect("try_private false", "bridge_outgoing_retain false") {
             ($0.triesBridgeProtocol, $0.forwardsRetain) = (false, false)
         }
         try expect("bridge_protocol_version mqttv31", "bridge_max_packet_size 0") { $0.version = .v31 }
         try expect("bridge_protocol_version mqttv50", "bridge_session_expiry_interval 9") {
-            ($0.version, $0.sessionExpirySeconds) = (.automatic, 9)
+            ($0.version, $0.sessionExpiry) = (.automatic, .seconds(9))
         }
         try expect("bridge_max_packet_size 2000", "bridge_bind_address ::1") {
             ($0.maximumPacketSize, $0.bindAddress) = (2000, "::1")
@@ -70,7 +70,7 @@ struct MosquittoBridgeTranslationTests {
         try expect("bridge_tls_use_os_certs true", "bridge_insecure false") { $0.addresses = ["mqtts://hq:1883"] }
         try expect("bridge_capath /ca", "bridge_certfile /c", "bridge_keyfile /k", "bridge_alpn mqtt") {
             ($0.addresses, $0.applicationProtocols) = (["mqtts://hq:1883"], ["mqtt"])
-            ($0.authorityFile, $0.certificateFile, $0.privateKeyFile) = ("/ca", "/c", "/k")
+            ($0.caFile, $0.certificateFile, $0.privateKeyFile) = ("/ca", "/c", "/k")
         }
     }
 

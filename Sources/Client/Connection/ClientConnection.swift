@@ -337,7 +337,7 @@ final class ClientConnection: ChannelInboundHandler {
         let isServerIdle: Bool = self.isReading && now - self.lastReceived >= interval
         guard isClientIdle || isServerIdle else { return }
         if self.isReading {
-            let timeout: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+            let timeout: TimeAmount = self.configuration.responseTimeout.settingTime
             let status = TCPStatus(of: channel)
             let buffered = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
             self.pingTimeout = PingTimeout(
@@ -373,7 +373,7 @@ final class ClientConnection: ChannelInboundHandler {
         self.setReading(true)
         // Close after a timeout, because the write never completes if the server has stopped reading. The timeout is
         // long, so that a slow link can send the earlier messages first.
-        let timeout: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+        let timeout: TimeAmount = self.configuration.responseTimeout.settingTime
         self.closeLater(in: max(timeout, self.keepAlive + self.keepAlive))
         context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in
             self.closeLater(in: Self.linger)

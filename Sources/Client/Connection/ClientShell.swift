@@ -1,6 +1,7 @@
 import Logging
 import NIOCore
 import Protocol
+import Support
 
 /// Performs the I/O for a `ClientSession`: it writes to the connection and passes messages to readers. Owned by the
 /// client's event loop.
@@ -114,7 +115,7 @@ final class ClientShell {
         self.statistics.update { statistics in
             statistics.messagesSent = self.session.sentCount
             statistics.messagesReceived = self.session.receivedCount
-            statistics.messagesWaiting = self.queue.count
+            statistics.messagesQueued = self.queue.count
             statistics.messagesInFlight = self.session.inFlight.count
         }
         if self.endingSince != nil, self.isIdle { self.sendDisconnect() }
@@ -155,7 +156,7 @@ final class ClientShell {
         }
         self.expireUnclaimed(now)
         self.connection?.onTick(now)
-        if let endingSince, now - endingSince > .seconds(Int64(self.configuration.responseSeconds)) {
+        if let endingSince, now - endingSince > self.configuration.responseTimeout.settingTime {
             self.sendDisconnect()
         }
     }
@@ -213,7 +214,7 @@ final class ClientShell {
         if self.isEnding, self.endingSince == nil { interrupt() } else { self.interrupt = interrupt }
     }
 
-    /// Stops the client. If it is connected, it first sends the queued messages, and waits up to `responseSeconds` for
+    /// Stops the client. If it is connected, it first sends the queued messages, and waits up to `responseTimeout` for
     /// their acknowledgements.
     func end(publishesWill: Bool = false) {
         guard !self.isEnding else { return }

@@ -16,7 +16,7 @@ struct Connector: Sendable {
             for: configuration.servers,
             tls: configuration.tls,
             localAddress: configuration.localAddress,
-            timeoutSeconds: configuration.responseSeconds
+            timeoutSeconds: configuration.responseTimeout.settingSeconds
         )
         self.eventLoop = eventLoop
     }
@@ -104,7 +104,7 @@ struct Connector: Sendable {
         var connect = Connect(
             version: version,
             cleanStart: self.configuration.session == .connection || isFirst && self.configuration.startsNewSession,
-            keepAlive: self.configuration.keepAliveSeconds,
+            keepAlive: UInt16(intervalOf: self.configuration.keepAlive),
             clientIdentifier: self.configuration.clientID,
             will: self.configuration.will
         )
@@ -114,8 +114,8 @@ struct Connector: Sendable {
             connect.properties.topicAliasMaximum = nil
             connect.properties.receiveMaximum = self.configuration.receiveMaximum
             connect.properties.maximumPacketSize = UInt32(clamping: self.configuration.maximumPacketSize)
-            if case .kept(let seconds) = self.configuration.session {
-                connect.properties.sessionExpiryInterval = seconds
+            if case .persistent(let expiry) = self.configuration.session {
+                connect.properties.sessionExpiryInterval = expiry.map { UInt32(intervalOf: $0) } ?? .max
             }
         }
         switch credentials.kind {

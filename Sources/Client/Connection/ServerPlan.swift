@@ -29,8 +29,8 @@ struct ServerPlan {
 
     init(_ servers: [ServerAddress], _ settings: Reconnect) {
         self.servers = servers
-        self.firstPause = Reconnect.usablePause(settings.firstPauseSeconds)
-        self.longestPause = Reconnect.usablePause(settings.longestPauseSeconds)
+        self.firstPause = Double(settings.firstPause.settingMilliseconds) / 1000
+        self.longestPause = Double(settings.longestPause.settingMilliseconds) / 1000
     }
 
     mutating func next(using generator: inout some RandomNumberGenerator) -> (server: ServerAddress, pause: Double) {

@@ -13,21 +13,9 @@ public struct ReadingOptions: Hashable, Sendable {
     /// When messages are acknowledged. Defaults to `.afterProcessing`.
     public var acknowledging: Acknowledging
     /// Whether the subscription remains on the server after its closure returns. Defaults to `false`.
-    public var keepsSubscription: Bool {
-        get { self.keeps }
-        set { self.keeps = newValue }
-    }
+    public var keepsSubscription: Bool
     /// Whether subscribing fails if the server refuses any filter, rather than all of them. Defaults to `true`.
-    public var requiresAllFilters: Bool {
-        get { self.needsAll }
-        set { self.needsAll = newValue }
-    }
-    /// An earlier name of `keepsSubscription`.
-    @_documentation(visibility: internal)
-    public var keeps: Bool
-    /// An earlier name of `requiresAllFilters`.
-    @_documentation(visibility: internal)
-    public var needsAll: Bool
+    public var requiresAllFilters: Bool
     /// The maximum number of unread QoS 0 messages. Defaults to 10,000. At the limit, the oldest are dropped.
     public var bufferCount: Int
     /// Whether a full buffer pauses reading from the connection instead of dropping messages. It suits only programs
@@ -42,25 +30,8 @@ public struct ReadingOptions: Hashable, Sendable {
         bufferCount: Int = 10_000
     ) {
         self.acknowledging = acknowledging
-        self.keeps = keepsSubscription
-        self.needsAll = requiresAllFilters
+        self.keepsSubscription = keepsSubscription
+        self.requiresAllFilters = requiresAllFilters
         self.bufferCount = bufferCount
-    }
-
-    /// The same initializer with other labels. It is disfavored, so that calls without these labels are unambiguous.
-    @_documentation(visibility: internal)
-    @_disfavoredOverload
-    public init(
-        acknowledging: Acknowledging = .afterProcessing,
-        keeps: Bool = false,
-        needsAll: Bool = true,
-        bufferCount: Int = 10_000
-    ) {
-        self.init(
-            acknowledging: acknowledging,
-            keepsSubscription: keeps,
-            requiresAllFilters: needsAll,
-            bufferCount: bufferCount
-        )
     }
 }

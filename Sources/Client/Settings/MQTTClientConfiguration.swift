@@ -19,9 +19,9 @@ public struct MQTTClientConfiguration: Sendable {
     public enum SessionLife: Hashable, Sendable {
         /// The session ends with the connection.
         case connection
-        /// The value that `persistent(expiry:)` creates.
-        @_documentation(visibility: internal)
-        case kept(seconds: UInt32)
+        /// The session persists for `expiry`, rounded up to whole seconds, or without limit if it is `nil`. With MQTT 3,
+        /// the server decides for how long.
+        case persistent(expiry: Duration?)
     }
 
     /// The servers to connect to. A session can resume at another server only if they belong to one cluster.
@@ -40,12 +40,15 @@ public struct MQTTClientConfiguration: Sendable {
     public var tls = ClientTLS()
     /// The message that the server publishes if the connection closes without DISCONNECT. Defaults to `nil`.
     public var will: Will?
-    /// The idle time after which the client sends PINGREQ, in seconds. Defaults to 60.
-    public var keepAliveSeconds: UInt16 = 60
+    /// The idle time after which the client sends PINGREQ. Defaults to 60 seconds; zero disables it.
+    ///
+    /// It is rounded up to whole seconds and limited to 65,535.
+    public var keepAlive: Duration = .seconds(60)
     /// Additional CONNECT properties, such as user properties. MQTT 5 only.
     public var connectProperties = Properties()
-    /// How long to wait for a response before closing the connection, in seconds. Defaults to 10.
-    public var responseSeconds = 10
+    /// How long to wait for a response before closing the connection, rounded up to whole seconds. Defaults to 10
+    /// seconds, and must be positive.
+    public var responseTimeout: Duration = .seconds(10)
     /// The reconnection policy.
     public var reconnect = Reconnect()
     /// Whether to try the nodes that a Dunlin server advertises, after `servers`. Defaults to `true`. MQTT 5 only.
@@ -90,9 +93,9 @@ public struct MQTTClientConfiguration: Sendable {
             new
             """
         )
-        try require(self.responseSeconds > 0, "responseTimeout (responseSeconds) must be positive, such as 10 seconds")
+        try require(self.responseTimeout > .zero, "responseTimeout must be positive, such as 10 seconds")
         try require(
-            self.reconnect.firstPauseSeconds >= 0 && self.reconnect.longestPauseSeconds >= 0,
+            self.reconnect.firstPause >= .zero && self.reconnect.longestPause >= .zero,
             "reconnect.firstPause and reconnect.longestPause must not be negative; the defaults are 0.5 and 30 seconds"
         )
         try require(
@@ -166,25 +169,13 @@ public struct Credentials: Sendable {
 /// A client's reconnection policy.
 public struct Reconnect: Sendable {
     /// Whether the client reconnects after a lost connection or a failed attempt. Defaults to `true`.
-    public var isEnabled: Bool {
-        get { self.isOn }
-        set { self.isOn = newValue }
-    }
+    public var isEnabled: Bool = true
     /// Whether the client stops if its first round of attempts fails, as with a wrong address. Defaults to `false`.
-    public var requiresInitialConnection: Bool {
-        get { self.endsWithoutFirst }
-        set { self.endsWithoutFirst = newValue }
-    }
-    /// An earlier name of `isEnabled`.
-    @_documentation(visibility: internal)
-    public var isOn = true
-    /// An earlier name of `requiresInitialConnection`.
-    @_documentation(visibility: internal)
-    public var endsWithoutFirst = false
-    /// The maximum delay after all servers have failed once, in seconds. Defaults to 0.5, and doubles each round.
-    public var firstPauseSeconds = 0.5
-    /// The upper limit of the delay between rounds, in seconds. Defaults to 30.
-    public var longestPauseSeconds = 30.0
+    public var requiresInitialConnection: Bool = false
+    /// The maximum delay after all servers have failed once. Defaults to 0.5 seconds, and doubles each round.
+    public var firstPause: Duration = .milliseconds(500)
+    /// The upper limit of the delay between rounds. Defaults to 30 seconds.
+    public var longestPause: Duration = .seconds(30)
     /// Returns `true` for the reason codes that stop the client instead of causing a reconnection.
     ///
     /// Defaults to `nil`, which stops the client on errors that retrying cannot fix, such as a wrong password.

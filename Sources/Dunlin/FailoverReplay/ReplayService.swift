@@ -64,7 +64,7 @@ final class ReplayService: Sendable {
         guard let process = await self.cluster.beginRecordingContacts() else { return }
         let replay = FailoverReplay(
             filters: configuration.failoverReplayFilters,
-            seconds: configuration.failoverReplaySeconds,
+            seconds: configuration.failoverReplay.settingSeconds,
             bytesMax: configuration.failoverReplayBytes,
             process: process,
             now: self.broker.nowMilliseconds

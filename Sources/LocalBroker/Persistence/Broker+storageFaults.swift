@@ -6,10 +6,10 @@ extension SQLiteStorage {
     /// Logs what was wrong with the data directory when it was opened.
     func logFindings(in directory: String, to logger: Logger) {
         let file: String = "\(directory)/\(SQLiteStorage.fileName)"
-        if let corruption: Damage = self.damage {
+        if let corruption: Corruption = self.corruption {
             let outcome: String = corruption.path == file ? "has been repaired in place" : "has been moved aside"
             logger.error(
-                "the database was corrupt and \(outcome); recovered \(corruption.kept) records",
+                "the database was corrupt and \(outcome); recovered \(corruption.recoveredValues) records",
                 metadata: ["damage": "\(corruption.reason)", "file": "\(corruption.path)"]
             )
         }
@@ -62,7 +62,7 @@ extension Broker {
     }
 
     /// A replica in this node's data directory is corrupt.
-    package func onCorruptReplica(_ corruption: SQLiteStorage.Damage) {
+    package func onCorruptReplica(_ corruption: SQLiteStorage.Corruption) {
         self.shared.configuration.logger.error(
             "a stored replica is corrupt; it will be written again; check the disk",
             metadata: ["damage": "\(corruption.reason)", "file": "\(corruption.path)"]

@@ -68,7 +68,7 @@ extension BrokerStorage {
             wallLead: wallLead,
             marks: marks,
             promotion: promotion,
-            willDelaySeconds: shared.configuration.failoverWillDelaySeconds,
+            willDelaySeconds: shared.configuration.failoverWillDelay.map { UInt32(intervalOf: $0) },
             hasPromotedReplica: hasPromotedReplica
         )
         let adoptedCount = areAdopted ? sessions.values.count(where: { !$0.isOutbox }) : 0
@@ -318,7 +318,7 @@ extension BrokerStorage {
                 let limit: UInt32 = shared.configuration.promotion?.willsHeldSeconds
             {
                 let seconds: UInt32 =
-                    shared.configuration.failoverWillDelaySeconds.map { max(1, $0) }
+                    shared.configuration.failoverWillDelay.map { max(1, UInt32(intervalOf: $0)) }
                     ?? ProvisionalSession.failoverSeconds(
                         keepAlive: StoredWill(stored)?.keepAliveSeconds ?? 0,
                         atMost: limit

@@ -88,7 +88,7 @@ struct BrokerStorage: Sendable {
     /// lost.
     let isIncomplete: Bool
     /// The last corruption that was found in this database, or in a replica in the same data directory.
-    let corruption: NIOLockedValueBox<SQLiteStorage.Damage?>
+    let corruption: NIOLockedValueBox<SQLiteStorage.Corruption?>
 
     var status: StorageStatus {
         let health: StorageHealth = (self.storage as? SQLiteStorage)?.health ?? .working
@@ -131,7 +131,7 @@ struct BrokerStorage: Sendable {
                 // The check is delayed so that it does not slow down the loading of the sessions.
                 if !storage.isVerified { storage.checkInBackground(afterSeconds: 10) }
                 do {
-                    return try await BrokerStorage(storage, configuration, corruption: storage.damage, at: now)
+                    return try await BrokerStorage(storage, configuration, corruption: storage.corruption, at: now)
                 } catch {
                     // The first error is the one to report.
                     try? await storage.close()
@@ -163,7 +163,7 @@ struct BrokerStorage: Sendable {
     private init(
         _ storage: any Storage,
         _ configuration: BrokerConfiguration,
-        corruption: SQLiteStorage.Damage?,
+        corruption: SQLiteStorage.Corruption?,
         at now: ClockReading
     ) async throws {
         self.storage = storage
@@ -179,7 +179,7 @@ struct BrokerStorage: Sendable {
             storage: storage,
             sync: configuration.storageSync,
             shards: configuration.shardCount,
-            delayMilliseconds: configuration.writeDelayMilliseconds,
+            delayMilliseconds: configuration.writeDelay.settingMilliseconds,
             space: space,
             logger: configuration.logger
         )

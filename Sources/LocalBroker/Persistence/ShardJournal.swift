@@ -242,7 +242,7 @@ extension Shard {
     ///
     /// - Parameter atPeersToo: also for the next messages that go to each peer or to the outbox.
     func skipWriteDelay(atPeersToo: Bool = false) {
-        guard self.configuration.writeDelayMilliseconds > 0 else { return }
+        guard self.configuration.writeDelay > .zero else { return }
         self.journal.skipsWriteDelay = true
         if atPeersToo { self.shared.waitingPublishers.requestWrite() }
         self.beginTick()

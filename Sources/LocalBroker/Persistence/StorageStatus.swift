@@ -4,7 +4,7 @@ package struct StorageStatus: Sendable, Equatable {
     package var isFailing: Bool
     package var statistics: StorageStatistics
     /// Nil unless the database was found corrupt at startup, or a replica on this node has been found corrupt since.
-    package var corruption: SQLiteStorage.Damage?
+    package var corruption: SQLiteStorage.Corruption?
     package var health: StorageHealth
 }
 

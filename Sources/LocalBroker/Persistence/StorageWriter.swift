@@ -273,7 +273,7 @@ final class StorageWriter: Sendable {
     private func isDue(_ lastDurable: NIODeadline) -> Bool {
         switch self.sync {
         case .always: true
-        case .interval(let milliseconds): self.now - lastDurable >= .milliseconds(Int64(milliseconds))
+        case .every(let interval): self.now - lastDurable >= .milliseconds(Int64(interval.settingMilliseconds))
         case .os: false
         }
     }
@@ -442,7 +442,8 @@ final class StorageWriter: Sendable {
         if let delayed = self.delayed.withLock({ $0.delay.due }) { due = min(due, delayed) }
         // If the read is no longer wanted, nothing would clear its deadline.
         if let retryAt = reader.retryAt, self.wantsRead(reader) { due = min(due, retryAt) }
-        if isDirty, case .interval(let milliseconds) = self.sync {
+        if isDirty, case .every(let interval) = self.sync {
+            let milliseconds: Int = max(1, interval.settingMilliseconds)
             due = min(due, lastDurable + .milliseconds(Int64(milliseconds)))
         }
         // Free space also changes while the broker is idle. The system sends no notification of that, so it is polled.

@@ -5,7 +5,7 @@ import NIOCore
 struct WriteDelay: Sendable {
     /// The longest delay allowed. A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may
     /// use up 2 s of that.
-    static let millisecondsMax = 2000
+    static let maximum: Duration = .seconds(2)
     /// The limits on the number and size of the waiting changes. At these limits the changes fill their disk pages, so
     /// waiting for more would save nothing.
     static let countMax = 2000
@@ -18,7 +18,7 @@ struct WriteDelay: Sendable {
     private var bytes = 0
 
     init(milliseconds: Int) {
-        self.delay = .milliseconds(Int64(min(milliseconds, Self.millisecondsMax)))
+        self.delay = .milliseconds(Int64(milliseconds))
     }
 
     /// Counts new changes, and returns whether they and the earlier ones may still wait until `due`.

@@ -39,13 +39,6 @@ public struct ConsoleConfiguration: Sendable {
     public var viewers: [String] = []
     public var logger = Logger(label: "dunlin.console")
 
-    /// An earlier name of `caFile`.
-    @_documentation(visibility: internal)
-    public var authorityFile: String? {
-        get { self.caFile }
-        set { self.caFile = newValue }
-    }
-
     public init() {}
 
     /// The HTTP clients that are allowed without credentials.

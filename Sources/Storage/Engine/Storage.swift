@@ -45,8 +45,8 @@ public enum StorageChange: Sendable, Equatable {
 public enum StorageSync: Sendable, Equatable {
     /// Before each acknowledgement, so that acknowledged messages survive a power failure.
     case always
-    /// Within this many milliseconds of the acknowledgement. A process crash loses nothing, but a power failure can.
-    case interval(milliseconds: Int)
+    /// Within this time of the acknowledgement. A process crash loses nothing, but a power failure can.
+    case every(Duration)
     /// When the operating system decides. A process crash loses nothing, but a power failure can.
     case os
 }

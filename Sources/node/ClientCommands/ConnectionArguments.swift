@@ -177,7 +177,7 @@ struct ConnectionArguments: ParsableArguments {
         configuration.version = version.version
         let seconds =
             self.sessionExpiry?.seconds ?? properties.connect.sessionExpiryInterval ?? (self.keepsSession ? .max : 0)
-        if seconds > 0 { configuration.session = .kept(seconds: seconds) }
+        if seconds > 0 { configuration.session = .persistent(expiry: .seconds(seconds)) }
         configuration.startsNewSession = !self.keepsSession
         let userName: String? = self.userName ?? self.url?.userName
         var password: [UInt8]? = self.password.map { ArgumentBytes.decode($0) }
@@ -195,14 +195,14 @@ struct ConnectionArguments: ParsableArguments {
         }
         configuration.tls = try self.tls.settings
         configuration.will = try self.will.will(properties.will)
-        configuration.keepAliveSeconds = UInt16(self.keepAlive.value)
+        configuration.keepAlive = .seconds(self.keepAlive.value)
         configuration.maximumInflight = self.inflight
         configuration.connectProperties = properties.connect
         if let maximum = properties.connect.receiveMaximum { configuration.receiveMaximum = maximum }
         if let maximum = properties.connect.maximumPacketSize { configuration.maximumPacketSize = Int(maximum) }
         configuration.localAddress = self.localAddress
         configuration.queue.keepsQoS0 = true
-        configuration.reconnect.endsWithoutFirst = true
+        configuration.reconnect.requiresInitialConnection = true
         let isDebugging = self.isDebugging
         configuration.logger = Logger(label: "node") { label -> any LogHandler in
             isDebugging ? StreamLogHandler.standardError(label: label) : SwiftLogNoOpLogHandler()

@@ -68,7 +68,7 @@ struct MessageRun {
 
     private static func endOnSignals(_ client: MQTTClient) -> Task<Void, Never> {
         Task {
-            for await _ in await UnixSignalsSequence(trapping: .sigint, .sigterm) { client.end(publishesWill: true) }
+            for await _ in await UnixSignalsSequence(trapping: .sigint, .sigterm) { client.stop(publishesWill: true) }
         }
     }
 
@@ -76,7 +76,7 @@ struct MessageRun {
         Task {
             guard (try? await Task.sleep(for: .seconds(seconds))) != nil else { return }
             timer.isOver.store(true, ordering: .relaxed)
-            client.end(publishesWill: true)
+            client.stop(publishesWill: true)
         }
     }
 }

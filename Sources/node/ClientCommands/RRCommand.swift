@@ -59,7 +59,7 @@ struct RRCommand: AsyncParsableCommand {
         )
         let responses = Subscription(filter: self.responseTopic, maximumQoS: qos)
         try await run { client in
-            try await client.subscribe(to: responses, options: ReadingOptions(keeps: true)) { responses in
+            try await client.subscribe(to: responses, options: ReadingOptions(keepsSubscription: true)) { responses in
                 try await client.publish(request)
                 for try await response in responses where !(response.retain && self.printing.skipsRetained) {
                     do throws(OutputFormat.Failure) {

@@ -123,7 +123,7 @@ struct SubCommand: AsyncParsableCommand {
             isQuiet: self.connection.isQuiet,
             timeout: self.printing.timeout
         )
-        var options = ReadingOptions(keeps: true, needsAll: false)
+        var options = ReadingOptions(keepsSubscription: true, requiresAllFilters: false)
         options.holdsConnection = true
         try await run { client in
             if !self.endedTopics.isEmpty {

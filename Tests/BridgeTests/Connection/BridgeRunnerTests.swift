@@ -33,7 +33,7 @@ struct BridgeRunnerTests {
             let port = self.remote.address(ofListener: "mqtt")?.port ?? 0
             self.configuration = BridgeConfiguration(name: "hq", to: ["mqtt://127.0.0.1:\(port)"], clientID: "g")
             self.configuration.outgoing = [BridgeRule("a/#", as: "site/#", qos: .exactlyOnce)]
-            self.configuration.maximumRetrySeconds = 1
+            self.configuration.maximumRetry = .seconds(1)
         }
 
         static func run(_ body: (Site) async throws -> Void) async throws {
@@ -139,7 +139,7 @@ struct BridgeRunnerTests {
             var configuration = BridgeConfiguration(name: "hq", to: ["mqtts://a"], clientID: "g", outgoing: ["a"])
             configuration.userName = "g"
             if key == "password-file" { configuration.passwordFile = path }
-            if key == "tls-ca" { configuration.authorityFile = path }
+            if key == "tls-ca" { configuration.caFile = path }
             if key == "tls-cert" { (configuration.certificateFile, configuration.privateKeyFile) = (path, path) }
             let error = #expect(throws: BridgeConfigurationError.self) { try BridgeRunner.checkFiles(configuration) }
             #expect(error?.key == key)

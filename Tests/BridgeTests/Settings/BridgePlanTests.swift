@@ -46,7 +46,7 @@ struct BridgePlanTests {
         expect("user") { $0.userName = "" }
         expect("password") { ($0.userName, $0.password, $0.passwordFile) = ("u", "p", "/p") }
         expect("password-file") { $0.passwordFile = "/p" }
-        expect("tls-ca") { $0.authorityFile = "/ca" }
+        expect("tls-ca") { $0.caFile = "/ca" }
         expect("tls-cert") { ($0.addresses, $0.certificateFile) = (["mqtts://hq"], "/c") }
         expect("tls-key") { ($0.addresses, $0.privateKeyFile) = (["mqtts://hq"], "/k") }
         for proxy in ["", "proxy:3128", "https://proxy", "http://u:p@proxy", "http://proxy/a", "http://proxy:0"] {
@@ -60,18 +60,18 @@ struct BridgePlanTests {
         expect("state-topic") { $0.stateTopic = "a/#" }
         expect("local-state-topic") { $0.localStateTopic = "" }
         expect("version") { ($0.service, $0.version) = (.iotHub, .v5) }
+        expect("session-expiry") { $0.sessionExpiry = .seconds(-1) }
+        expect("queue-age") { $0.queueAge = .zero }
         for number in [-1, Int.max] {
-            expect("keep-alive") { $0.keepAliveSeconds = number }
-            expect("session-expiry") { $0.sessionExpirySeconds = number }
+            expect("keep-alive") { $0.keepAlive = .seconds(number) }
             expect("queue-size") { $0.queueBytes = number }
         }
         for number in [0, Int.max] {
-            expect("queue-age") { $0.queueAgeSeconds = number }
             expect("max-inflight") { $0.maximumInflight = number }
             expect("max-packet-size") { $0.maximumPacketSize = number }
             expect("message-rate") { $0.messageRate = number }
-            expect("retry-max") { $0.maximumRetrySeconds = number }
-            expect("ack-timeout") { $0.acknowledgementTimeoutSeconds = number }
+            expect("retry-max") { $0.maximumRetry = .seconds(number) }
+            expect("ack-timeout") { $0.acknowledgementTimeout = .seconds(number) }
         }
     }
 
@@ -116,14 +116,14 @@ struct BridgePlanTests {
     func presets() throws {
         let plan = try BridgePlan(
             self.bridge {
-                ($0.service, $0.messageRate, $0.maximumInflight, $0.keepAliveSeconds) = (.aws, 500, 10, 5)
+                ($0.service, $0.messageRate, $0.maximumInflight, $0.keepAlive) = (.aws, 500, 10, .seconds(5))
                 $0.incoming = [BridgeRule("commands/#", qos: .exactlyOnce)]
             }
         )
         #expect(plan.limits.messageRate == 100)
         #expect(plan.limits.inflight == 10)
-        #expect(plan.configuration.keepAliveSeconds == 30)
-        #expect(plan.configuration.sessionExpirySeconds == 3600)
+        #expect(plan.configuration.keepAlive == .seconds(30))
+        #expect(plan.configuration.sessionExpiry == .seconds(3600))
         #expect(plan.rules.incoming.filters.map(\.qos) == [.atLeastOnce])
         #expect(plan.warnings.count == 3)
     }
@@ -138,7 +138,7 @@ struct BridgePlanTests {
         #expect(echo.contains("echoes"))
         let mixed = try warnings { $0.addresses.append("mqtts://hq") }
         #expect(mixed.contains("unencrypted"))
-        let clean = try warnings { ($0.outgoing[0].qos, $0.sessionExpirySeconds) = (.exactlyOnce, 0) }
+        let clean = try warnings { ($0.outgoing[0].qos, $0.sessionExpiry) = (.exactlyOnce, .zero) }
         #expect(clean.contains("QoS 2"))
     }
 
@@ -150,7 +150,7 @@ struct BridgePlanTests {
             return try BridgePlan(bridge).fingerprint
         }
         let same: [Change] = [
-            { _ in }, { $0.password = "p" }, { $0.bindAddress = "::1" }, { $0.authorityFile = "/ca" },
+            { _ in }, { $0.password = "p" }, { $0.bindAddress = "::1" }, { $0.caFile = "/ca" },
             { $0.addresses = ["mqtts://hq:8883"] },
         ]
         let different: [Change] = [

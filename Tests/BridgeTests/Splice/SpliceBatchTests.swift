@@ -51,7 +51,7 @@ struct SpliceBatchTests: SpliceSuite {
 
     @Test("a batch keeps the order of all QoS levels, and its wait does not count towards ack-timeout")
     func aBatchWaits() throws {
-        let rig = try self.rig { $0.acknowledgementTimeoutSeconds = 2 }
+        let rig = try self.rig { $0.acknowledgementTimeout = .seconds(2) }
         rig.fromLocal(self.message("out/a", 1))
         rig.advance(.seconds(9))
         rig.fromLocal(self.message("out/a", 0, .atMostOnce), self.message("out/a", 2, .exactlyOnce))
@@ -94,7 +94,7 @@ struct SpliceBatchTests: SpliceSuite {
     @Test("a batch replaces a ping that is due, and a dead link is still noticed within the keep alive")
     func aBatchReplacesAPing() throws {
         let rig = try self.rig(batchSeconds: 600) {
-            ($0.keepAliveSeconds, $0.acknowledgementTimeoutSeconds) = (60, 600)
+            ($0.keepAlive, $0.acknowledgementTimeout) = (.seconds(60), .seconds(600))
         }
         rig.fromLocal(self.message("out/a", 1))
         rig.advance(.seconds(61))

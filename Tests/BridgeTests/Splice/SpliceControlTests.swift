@@ -125,7 +125,7 @@ import Testing
 
     @Test("a bridge's slow write times out only when it stops making progress", arguments: [0, 60])
     func aWriteTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
-        let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
+        let rig = try SpliceRig { settings, _ in settings.keepAlive = .seconds(keepAlive) }
         rig.completesWrites = false
         rig.fromLocal(self.message("out/a", 1, size: 200_000))
         for _ in 0..<5 {

@@ -41,7 +41,7 @@ final class SpliceRig {
             outgoing: [BridgeRule("out/#", as: "site/#", qos: .exactlyOnce)],
             incoming: [BridgeRule("commands/#", as: "in/#", qos: .exactlyOnce)]
         )
-        configuration.keepAliveSeconds = 0
+        configuration.keepAlive = .zero
         let accepted = ConnAck(sessionPresent: true, reason: .success)
         var setup = SpliceSetup(version: version, remote: accepted, local: accepted)
         setup.subscribes = false

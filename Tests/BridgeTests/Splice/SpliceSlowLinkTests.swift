@@ -9,7 +9,7 @@ import Testing
         arguments: [0, 60]
     )
     func aMessageInTheKernelTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
-        let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
+        let rig = try SpliceRig { settings, _ in settings.keepAlive = .seconds(keepAlive) }
         rig.fromLocal(self.message("out/a", 1, size: 400_000))
         for second in 1...300 {
             rig.socket = SocketState(acknowledgedBytes: UInt32(1_000 * second), queuedBytes: 400_000 - 1_000 * second)

@@ -16,12 +16,12 @@ struct BridgeSessionTests {
         .test {
             if let storage { $0.storage = .custom(storage) }
             $0.bridgePolicies["hq"] = policy
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
             $0.queueMemoryBytes = 16
             $0.maximumQueuedMessages = 2
             $0.queueFullPolicy = .dropOldest
             $0.maximumInflight = 1
-            $0.maximumSessionExpiry = 0
+            $0.maximumSessionExpiryInterval = .zero
         }
     }
 

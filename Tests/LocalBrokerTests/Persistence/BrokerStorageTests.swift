@@ -12,8 +12,8 @@ struct BrokerStorageTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
-            $0.refusalDelaySeconds = 0
+            $0.systemInterval = .zero
+            $0.refusalDelay = .zero
         }
     }
 

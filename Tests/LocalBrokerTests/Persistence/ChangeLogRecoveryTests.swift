@@ -58,7 +58,7 @@ struct ChangeLogRecoveryTests {
     private func recover(_ directory: String, log: [UInt8]? = nil) async throws -> [String] {
         if let log { try Data(log).write(to: URL(fileURLWithPath: ChangeFile.path(in: directory))) }
         let storage = try await SQLiteStorage.open(directory: directory)
-        #expect(storage.damage == nil)
+        #expect(storage.corruption == nil)
         #expect(!storage.lacksLog)
         let topics = try await self.topics(storage)
         try await storage.close()
@@ -282,7 +282,7 @@ struct ChangeLogRecoveryTests {
             try file.write(contentsOf: Data(repeating: 0xa5, count: 4096))
             try file.close()
             let storage = try await SQLiteStorage.open(directory: copy, checkTime: .seconds(3600))
-            let corruption = try #require(storage.damage)
+            let corruption = try #require(storage.corruption)
             #expect(FileManager.default.fileExists(atPath: corruption.path + "-changes"))
             #expect(try await self.topics(storage) == ["a"])
             try await storage.close()

@@ -67,7 +67,7 @@ struct DataBackupTests {
             try await storage.close()
             #expect(backup.bytes > 40_000_000)
             let copy = try await SQLiteStorage.open(directory: "\(directory)/copy")
-            #expect(copy.damage == nil)
+            #expect(copy.corruption == nil)
             var numbers: [Character: [Int]] = [:]
             var key: StorageKey?
             repeat {

@@ -13,7 +13,7 @@ struct OwedRetainedTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
     }
 

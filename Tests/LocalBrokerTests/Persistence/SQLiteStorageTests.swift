@@ -26,7 +26,7 @@ struct SQLiteStorageTests {
             try await self.fill(directory, 5)
             let storage = try await SQLiteStorage.open(directory: directory)
             #expect(try await storage.all(.retained).count == 5)
-            #expect(storage.damage == nil)
+            #expect(storage.corruption == nil)
         }
     }
 
@@ -176,8 +176,8 @@ struct SQLiteStorageTests {
             try await self.fill(directory, 3)
             try self.overwrite(self.path(directory), at: 0, count: 4096)
             let storage = try await SQLiteStorage.open(directory: directory)
-            let corruption = try #require(storage.damage)
-            #expect(corruption.kept == 0)
+            let corruption = try #require(storage.corruption)
+            #expect(corruption.recoveredValues == 0)
             #expect(corruption.path.hasPrefix(self.path(directory) + ".damaged-"))
             #expect(FileManager.default.fileExists(atPath: corruption.path))
             try await storage.write([.put(.retained("t", "x", stamp: 1))], isDurable: true)
@@ -195,14 +195,14 @@ struct SQLiteStorageTests {
             )
             try self.overwrite(self.path(directory), at: UInt64(size / 2 / 4096 * 4096), count: 4096)
             let storage = try await SQLiteStorage.open(directory: directory)
-            let corruption = try #require(storage.damage)
+            let corruption = try #require(storage.corruption)
             let kept = try await storage.all(.retained)
-            #expect(corruption.kept == kept.count)
+            #expect(corruption.recoveredValues == kept.count)
             #expect(kept.count > count * 9 / 10)
             #expect(kept.count < count)
             try await storage.close()
             let again = try await SQLiteStorage.open(directory: directory)
-            #expect(again.damage == nil)
+            #expect(again.corruption == nil)
             #expect(try await again.all(.retained) == kept)
             try await again.close()
         }
@@ -220,7 +220,7 @@ struct SQLiteStorageTests {
             #expect(error?.description.contains("the next start") == true)
             try await storage.close()
             let again = try await SQLiteStorage.open(directory: directory, checkTime: .zero)
-            #expect(again.damage != nil)
+            #expect(again.corruption != nil)
             try await again.close()
         }
     }
@@ -237,7 +237,7 @@ struct SQLiteStorageTests {
             #expect(try await storage.all(.retained).count == 3)
             try await storage.close()
             let again = try await SQLiteStorage.open(directory: directory)
-            #expect(again.damage == nil)
+            #expect(again.corruption == nil)
             #expect(try await again.all(.retained).count == 3)
             try await again.close()
         }
@@ -250,7 +250,7 @@ struct SQLiteStorageTests {
             try FileManager.default.copyItem(atPath: self.path(directory), toPath: self.path(directory) + ".draft")
             try self.overwrite(self.path(directory), at: 0, count: 4096)
             let storage = try await SQLiteStorage.open(directory: directory)
-            #expect(storage.damage?.kept == 0)
+            #expect(storage.corruption?.recoveredValues == 0)
             try await storage.close()
             #expect(!FileManager.default.fileExists(atPath: self.path(directory) + ".draft"))
         }
@@ -271,7 +271,7 @@ struct SQLiteStorageTests {
             let size = try #require(attributes[.size] as? Int)
             try self.overwrite(self.path(directory), at: UInt64(size / 2 / 4096 * 4096), count: 4096)
             let storage = try await SQLiteStorage.open(directory: directory)
-            #expect(storage.damage != nil)
+            #expect(storage.corruption != nil)
             #expect(try await storage.all(.messages) == [.message(messages[0])])
             try await storage.close()
         }

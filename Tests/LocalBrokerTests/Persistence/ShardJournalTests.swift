@@ -55,7 +55,7 @@ struct ShardJournalTests {
     private func configuration(_ storage: FaultyStorage, shards: Int) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
             $0.shards = shards
         }
     }

@@ -12,7 +12,7 @@ struct StorageReplicationTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
     }
 
@@ -232,7 +232,7 @@ struct StorageReplicationTests {
     @Test("reading pages to fill a replica causes no storage write")
     func onlyReading() async throws {
         let replication = TestReplication(pageOf: 2)
-        try await WriterBench.run(.interval(milliseconds: 0)) { bench async throws in
+        try await WriterBench.run(.every(.milliseconds(0))) { bench async throws in
             bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
             #expect(try await eventually { replication.pageCount == 1 })
             let attempts = bench.storage.attempts

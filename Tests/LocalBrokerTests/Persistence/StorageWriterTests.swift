@@ -73,11 +73,11 @@ struct StorageWriterTests {
 
     @Test("with interval sync, a write is acknowledged first and synced later")
     func interval() async throws {
-        try await WriterBench.run(.interval(milliseconds: 1)) { bench async throws in
+        try await WriterBench.run(.every(.milliseconds(1))) { bench async throws in
             bench.submit(1)
             #expect(try await eventually { bench.acknowledgements(to: 1) == [true] && bench.storage.durableWrites > 0 })
         }
-        let bench = WriterBench(.interval(milliseconds: 3_600_000))
+        let bench = WriterBench(.every(.milliseconds(3_600_000)))
         bench.submit(1)
         bench.writer.finish()
         let durableAtAcknowledgement = Mutex(-1)

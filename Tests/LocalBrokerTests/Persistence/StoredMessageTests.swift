@@ -12,9 +12,9 @@ struct StoredMessageTests {
     private func configuration(_ storage: any Storage, shards: Int = 3) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
             $0.shards = shards
-            $0.refusalDelaySeconds = 0
+            $0.refusalDelay = .zero
         }
     }
 

@@ -12,7 +12,7 @@ struct StoredReceiptTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
     }
 

@@ -41,7 +41,7 @@ struct PairSettings {
         if self.queuePolicy != .unlimited { configuration.maximumQueuedMessages = Self.queueLimit }
         configuration.rejectsWhenQueueFull = self.queuePolicy == .reject
         if self.delaysWrites {
-            configuration.writeDelayMilliseconds = BrokerConfiguration.recommendedWriteDelayMilliseconds
+            configuration.writeDelay = .milliseconds(BrokerConfiguration.recommendedWriteDelayMilliseconds)
         }
     }
 }

@@ -370,14 +370,14 @@ final class VirtualNode: @unchecked Sendable {
         configuration.showsStorage = self.disk != nil
         configuration.maximumConnections = 1000
         // `$SYS` topics are paced by the real clock.
-        configuration.systemIntervalSeconds = 0
+        configuration.systemInterval = .zero
         if self.simulation.script == .slowSubscriber {
             configuration.maximumQueuedMessages = ClusterSimulation.smallQueueLimit
             configuration.maximumInflight = 1
         }
         if self.simulation.script == .replacedWorkers { configuration.queueMemoryBytes = 512 }
         if [.presumedWills, .lateRefutation, .willAfterFalseWill].contains(self.simulation.script) {
-            configuration.failoverWillDelaySeconds = 2
+            configuration.failoverWillDelay = .seconds(2)
         }
         self.simulation.pair?.apply(to: &configuration)
         configuration.logger = self.logger

@@ -59,8 +59,8 @@ package struct RemoteAttempt: Equatable, Sendable {
     package func connect(_ configuration: BridgeConfiguration, forcesCleanStart: Bool, time: String = "") -> Connect {
         var connect: Connect = Connect(
             version: self.dialect.version,
-            cleanStart: forcesCleanStart || configuration.sessionExpirySeconds == 0,
-            keepAlive: UInt16(clamping: configuration.keepAliveSeconds),
+            cleanStart: forcesCleanStart || configuration.sessionExpiry == .zero,
+            keepAlive: UInt16(intervalOf: configuration.keepAlive),
             clientIdentifier: configuration.clientID,
             userName: configuration.userName
         )
@@ -72,8 +72,8 @@ package struct RemoteAttempt: Equatable, Sendable {
             let payload = OfflineHealth.will(time: time)
             connect.will = Will(topic: topic, payload: payload, qos: self.stateQoS, retain: self.retainsState)
         }
-        if connect.version == .v5, configuration.sessionExpirySeconds > 0 {
-            connect.properties.sessionExpiryInterval = UInt32(clamping: configuration.sessionExpirySeconds)
+        if connect.version == .v5, configuration.sessionExpiry > .zero {
+            connect.properties.sessionExpiryInterval = UInt32(intervalOf: configuration.sessionExpiry)
         }
         return connect
     }

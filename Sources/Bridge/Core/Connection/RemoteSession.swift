@@ -28,7 +28,7 @@ package struct RemoteSession: Sendable {
     private var server: ServerAddress?
 
     package init(_ configuration: BridgeConfiguration) {
-        self.isPersistent = configuration.sessionExpirySeconds > 0
+        self.isPersistent = configuration.sessionExpiry > .zero
     }
 
     /// Makes the next connection subscribe again. The attempt whose CONNACK was lost may have created a new session.

@@ -1,6 +1,7 @@
 import DunlinClient
 package import NIOCore
 package import Protocol
+import Support
 
 /// Decides how and when a bridge next tries to connect to the remote broker.
 package struct RetrySchedule: Sendable {
@@ -76,7 +77,7 @@ package struct RetrySchedule: Sendable {
     package init(_ plan: BridgePlan) {
         self.configuration = plan.configuration
         self.servers = plan.servers
-        self.longestPause = .seconds(Int64(plan.configuration.maximumRetrySeconds))
+        self.longestPause = plan.configuration.maximumRetry.settingTime
         self.round = AttemptRound(plan.servers, plan.configuration)
     }
 

@@ -28,18 +28,18 @@ extension BridgeConfiguration {
     func adjusted(for service: Service) -> BridgeConfiguration {
         var result: BridgeConfiguration = self
         result.service = service
-        let keepAlive: Int = self.keepAliveSeconds == 0 ? .max : self.keepAliveSeconds
+        let keepAlive: Duration = self.keepAlive == .zero ? .seconds(UInt16.max) : self.keepAlive
         switch service {
         case .generic:
             return result
         case .aws:
-            result.keepAliveSeconds = min(max(keepAlive, 30), 1200)
-            result.sessionExpirySeconds = min(self.sessionExpirySeconds, 3600)
+            result.keepAlive = min(max(keepAlive, .seconds(30)), .seconds(1200))
+            result.sessionExpiry = min(self.sessionExpiry, .seconds(3600))
         case .eventGrid:
-            result.keepAliveSeconds = min(keepAlive, 1160)
-            result.sessionExpirySeconds = min(self.sessionExpirySeconds, 8 * 3600)
+            result.keepAlive = min(keepAlive, .seconds(1160))
+            result.sessionExpiry = min(self.sessionExpiry, .seconds(8 * 3600))
         case .iotHub:
-            result.keepAliveSeconds = min(keepAlive, 1177)
+            result.keepAlive = min(keepAlive, .seconds(1177))
             result.version = .v311
         }
         // Event Grid refuses a CONNECT with user properties, and none of the services would accept the offer.

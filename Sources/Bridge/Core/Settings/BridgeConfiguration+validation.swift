@@ -210,20 +210,26 @@ extension BridgeConfiguration {
 
     private func validateNumbers() throws(BridgeConfigurationError) {
         let intervalMax: Int = Int(clamping: UInt32.max)
-        try self.require("keep-alive", self.keepAliveSeconds, in: 0...65_535, "seconds")
-        try self.require("session-expiry", self.sessionExpirySeconds, in: 0...intervalMax, "seconds")
-        try self.require("queue-age", self.queueAgeSeconds, in: 1...intervalMax, "seconds")
+        try self.require("keep-alive", self.keepAlive, in: 0...65_535)
+        try self.require("session-expiry", self.sessionExpiry, in: 0...intervalMax)
+        try self.require("queue-age", self.queueAge, in: 1...intervalMax)
         try self.require("max-inflight", self.maximumInflight, in: 1...65_535, "messages")
         try self.require("max-packet-size", self.maximumPacketSize, in: 16...268_435_460, "bytes")
         try self.require("message-rate", self.messageRate, in: 1...10_000_000, "messages per second")
-        try self.require("retry-max", self.maximumRetrySeconds, in: 1...86_400, "seconds")
-        try self.require("ack-timeout", self.acknowledgementTimeoutSeconds, in: 1...86_400, "seconds")
+        try self.require("retry-max", self.maximumRetry, in: 1...86_400)
+        try self.require("ack-timeout", self.acknowledgementTimeout, in: 1...86_400)
         guard (.zero ... .seconds(3600)).contains(self.batchTime) else {
             throw self.invalid("batch-time", "the time is out of range; use 0 to 3600 seconds")
         }
         if let bytes: Int = self.queueBytes, bytes != 0, bytes < Self.queueBytesMin || Int64(bytes) > 1 << 40 {
             throw self.invalid("queue-size", "\(bytes) bytes is out of range; use a size from 1K to 1024G, or 0")
         }
+    }
+
+    private func require(_ key: String, _ time: Duration?, in range: ClosedRange<Int>) throws(BridgeConfigurationError)
+    {
+        let seconds: Int? = time.map { $0 < .zero ? -(.zero - $0).settingSeconds : $0.settingSeconds }
+        try self.require(key, seconds, in: range, "seconds")
     }
 
     private func require(

@@ -1,6 +1,8 @@
 public import DunlinFiles
 
 /// The settings of a bridge, which forwards topics between this node and another MQTT broker.
+///
+/// Durations other than ``batchTime`` are rounded up to whole seconds.
 public struct BridgeConfiguration: Hashable, Sendable {
     /// The MQTT version used with the remote broker.
     public enum Version: String, Hashable, Sendable, CaseIterable {
@@ -75,10 +77,12 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// Whether MQTT 3 connections first try the bridge bit, which prevents echoes and preserves retain flags. Defaults
     /// to `true`.
     public var triesBridgeProtocol: Bool = true
-    /// The keep alive of the remote connection, in seconds. Defaults to 60.
-    public var keepAliveSeconds: Int = 60
-    /// How long the remote broker keeps the session, in seconds; 0 for a clean session. Defaults to seven days.
-    public var sessionExpirySeconds: Int = 604_800
+    /// The keep alive of the remote connection. Defaults to 60 seconds; `.zero` disables it.
+    public var keepAlive: Duration = .seconds(60)
+    /// How long the remote broker keeps the session. Defaults to seven days.
+    ///
+    /// `.zero` requests a clean session. With `UInt32.max` seconds or more, the session never expires.
+    public var sessionExpiry: Duration = .seconds(604_800)
 
     /// Whether the connection is compressed if the remote broker is a Dunlin node. Defaults to `true`.
     public var usesCompression: Bool = true
@@ -92,17 +96,17 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// Which messages are dropped when the queue is full. Defaults to `.dropOldest`.
     public var queueFull: QueueFull = .dropOldest
     /// How long after its publication a queued message expires; nil for no limit.
-    public var queueAgeSeconds: Int?
+    public var queueAge: Duration?
     /// The maximum number of unacknowledged outgoing messages; nil for the remote's limit, or 20 with MQTT 3.
     public var maximumInflight: Int?
     /// The largest outgoing packet, in bytes; nil for the remote's limit.
     public var maximumPacketSize: Int?
     /// The maximum number of outgoing messages per second; nil for no limit.
     public var messageRate: Int?
-    /// The maximum delay between connection attempts, in seconds. Defaults to 60.
-    public var maximumRetrySeconds: Int = 60
-    /// How long the bridge waits for an acknowledgement before it reconnects, in seconds. Defaults to 60.
-    public var acknowledgementTimeoutSeconds: Int = 60
+    /// The maximum delay between connection attempts. Defaults to 60 seconds.
+    public var maximumRetry: Duration = .seconds(60)
+    /// How long the bridge waits for an acknowledgement before it reconnects. Defaults to 60 seconds.
+    public var acknowledgementTimeout: Duration = .seconds(60)
 
     /// A remote topic with a retained `1` while the bridge is connected, and `0` otherwise.
     public var stateTopic: String?
@@ -130,13 +134,6 @@ public struct BridgeConfiguration: Hashable, Sendable {
         self.clientID = clientID
         self.outgoing = outgoing
         self.incoming = incoming
-    }
-
-    /// An earlier name of `caFile`.
-    @_documentation(visibility: internal)
-    public var authorityFile: String? {
-        get { self.caFile }
-        set { self.caFile = newValue }
     }
 
     package var caSource: PEMSource? { PEMSource(self.caPEM, or: self.caFile) }

@@ -45,7 +45,7 @@ package struct BridgePlan: Sendable {
         let highest: QoS = rules.map(\.qos).max() ?? .atMostOnce
         let values: [(key: String, wanted: Int?, used: Int?)] = [
             ("qos", Int(highest.rawValue), Int(min(highest, limits.maximumQoS).rawValue)),
-            ("keep-alive", wanted.keepAliveSeconds, wanted.adjusted(for: service).keepAliveSeconds),
+            ("keep-alive", wanted.keepAlive.settingSeconds, wanted.adjusted(for: service).keepAlive.settingSeconds),
             ("message-rate", wanted.messageRate, limits.messageRate),
             ("max-inflight", wanted.maximumInflight, limits.inflight),
             ("max-packet-size", wanted.maximumPacketSize, limits.packetSize),
@@ -82,7 +82,7 @@ package struct BridgePlan: Sendable {
             warnings.append("only some addresses use TLS; the others receive credentials and messages unencrypted")
         }
         let hasQoS2: Bool = (rules.outgoing.filters + rules.incoming.filters).contains { $0.qos == .exactlyOnce }
-        if hasQoS2, configuration.sessionExpirySeconds == 0 {
+        if hasQoS2, configuration.sessionExpiry == .zero {
             warnings.append(
                 "with session-expiry 0, QoS 2 messages can be lost or duplicated when the connection breaks; raise it"
             )
@@ -98,9 +98,11 @@ package struct BridgePlan: Sendable {
             settings.queueFull.rawValue, settings.stateTopic, settings.localStateTopic, settings.service?.rawValue,
         ]
         let numbers: [Int?] = [
-            settings.keepAliveSeconds, settings.sessionExpirySeconds, settings.queueBytes, settings.queueAgeSeconds,
-            settings.maximumInflight, settings.maximumPacketSize, settings.messageRate, settings.maximumRetrySeconds,
-            settings.acknowledgementTimeoutSeconds,
+            settings.keepAlive.settingSeconds, settings.sessionExpiry.settingSeconds, settings.queueBytes,
+            settings.queueAge?.settingSeconds,
+            settings.maximumInflight, settings.maximumPacketSize, settings.messageRate,
+            settings.maximumRetry.settingSeconds,
+            settings.acknowledgementTimeout.settingSeconds,
         ]
         let flags: [Bool] = [settings.upgradesQoS, settings.forwardsRetain, settings.triesBridgeProtocol]
         var groups: [[String]] = [settings.applicationProtocols, Set(settings.nodes).sorted()]

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 
 /// Sends local messages to the remote broker in order and within its limits.
 ///
@@ -52,8 +53,10 @@ struct OutgoingFlow {
         self.rewriter = PublishRewriter(responses: ResponseTopics(returning: plan.rules.incoming))
         self.handshakes = OutgoingHandshakes(
             remoteQoS: limits.maximumQoS,
-            timeout: .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds * memory.timeoutMultiplier)),
-            longestPause: .seconds(Int64(plan.configuration.maximumRetrySeconds))
+            timeout: .seconds(
+                Int64(plan.configuration.acknowledgementTimeout.settingSeconds * memory.timeoutMultiplier)
+            ),
+            longestPause: plan.configuration.maximumRetry.settingTime
         )
         self.apply(memory.throttle)
     }

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 
 /// Sends pings, and detects a remote broker that has stopped responding or reading.
 struct RemoteKeepAlive {
@@ -21,10 +22,10 @@ struct RemoteKeepAlive {
     init(plan: BridgePlan, setup: SpliceSetup, timeoutMultiplier: Int, now: NIODeadline) {
         // [MQTT-3.2.2-21]
         let seconds: Int =
-            setup.remote.properties.serverKeepAlive.map { Int($0) } ?? plan.configuration.keepAliveSeconds
+            setup.remote.properties.serverKeepAlive.map { Int($0) } ?? plan.configuration.keepAlive.settingSeconds
         self.interval = seconds > 0 ? .seconds(Int64(seconds)) : nil
         self.timeout =
-            (self.interval ?? .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds))) * timeoutMultiplier
+            (self.interval ?? plan.configuration.acknowledgementTimeout.settingTime) * timeoutMultiplier
         self.lastSent = now
         self.lastReceived = now
     }

@@ -50,7 +50,7 @@ struct RemoteRequests {
         self.state = plan.configuration.stateTopic.map(message)
         self.health = plan.configuration.healthTopic.map(message)
         self.filtersPerPacket = plan.limits.filtersPerSubscribe ?? 64
-        self.retryPause = .seconds(Int64(plan.configuration.maximumRetrySeconds))
+        self.retryPause = plan.configuration.maximumRetry.settingTime
         self.unsentRemovals = setup.removedFilters
         self.subscriptions = plan.rules.incoming.filters.map {
             Subscription(

@@ -257,7 +257,7 @@ extension Shard {
         self.beginTick()
         let now: NIODeadline = self.eventLoop.now
         let normal: TimeAmount = self.shared.configuration.peerWaitMax
-        let writeDelay: TimeAmount = .milliseconds(Int64(self.shared.configuration.writeDelayMilliseconds))
+        let writeDelay: TimeAmount = .milliseconds(Int64(self.shared.configuration.writeDelay.settingMilliseconds))
         let timeout: TimeAmount = outlet.responsiveness.timeout(normal: normal, writeDelay: writeDelay, now: now)
         let wasOnProbation: Bool = outlet.responsiveness.isOnProbation(at: now)
         if outlet.backing == nil || outlet.isAbsent || outlet.isPromotedReplica {

@@ -31,8 +31,8 @@ public struct BrokerHooks: Sendable {
     /// denied to a member of a share group is not offered to another member. The application's own subscriptions bypass
     /// the hook.
     public var deliver: (@Sendable (Message, _ receiver: String) -> Bool)?
-    /// The time after which a hook's task is cancelled, in seconds. Defaults to 10; the minimum is 1.
-    public var timeoutSeconds = 10
+    /// The time after which a hook's task is cancelled, rounded up to seconds. Defaults to 10 seconds.
+    public var timeout: Duration = .seconds(10)
 
     /// Creates an empty set of hooks.
     public init() {}

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 
 /// The application's hooks, and the state of their calls for one client. Owned by the connection's event loop.
 final class ClientHooks {
@@ -26,7 +27,7 @@ final class ClientHooks {
         self.publish = hooks.publish
         self.subscribe = hooks.subscribe
         self.unsubscribe = hooks.unsubscribe
-        self.timeout = .seconds(Int64(max(1, hooks.timeoutSeconds)))
+        self.timeout = max(.seconds(1), hooks.timeout.settingTime)
     }
 }
 

@@ -2,6 +2,7 @@ import DunlinClusterTypes
 import Logging
 import NIOCore
 import Protocol
+import Support
 
 /// Gives every PUBLISH an acknowledgement, a refusal or a closed connection, even during a fault.
 ///
@@ -110,7 +111,7 @@ extension Connection {
         guard refusal == .storage, !self.isBridgeLink else { return false }
         let now: NIODeadline = self.shard.now
         let since: NIODeadline = min(self.shard.shared.storageFault.since ?? now, self.delayed?.lastProgress ?? now)
-        return now - since < .seconds(Int64(self.shard.shared.configuration.refusalDelaySeconds))
+        return now - since < self.shard.shared.configuration.refusalDelay.settingTime
     }
 
     private func refuse(_ packet: PublishedPacket, because refusal: Delivery.Refusal) {

@@ -27,17 +27,18 @@ extension BrokerConfiguration {
 
     /// A limit that temporarily bans clients that reconnect too often.
     public struct FlapLimit: Sendable, Equatable {
-        /// The maximum number of connections by one client identifier in `withinSeconds`.
+        /// The maximum number of connections by one client identifier in the period ``within``.
         public var connects: Int
-        /// The period over which connections are counted, in seconds.
-        public var withinSeconds: Int
-        /// The duration of the ban, in seconds.
-        public var holdOffSeconds: Int
+        /// The period over which connections are counted, rounded up to at least one whole second.
+        public var within: Duration
+        /// The duration of the ban, rounded up to at least one whole second.
+        public var holdOff: Duration
 
-        public init(connects: Int, withinSeconds: Int, holdOffSeconds: Int) {
+        /// Creates a limit that bans a client for `holdOff` if it connects more than `connects` times in a period.
+        public init(connects: Int, within: Duration, holdOff: Duration) {
             self.connects = max(1, connects)
-            self.withinSeconds = max(1, withinSeconds)
-            self.holdOffSeconds = max(1, holdOffSeconds)
+            self.within = within
+            self.holdOff = holdOff
         }
     }
 

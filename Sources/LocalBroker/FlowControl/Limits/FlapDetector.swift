@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 
 /// Detects clients that reconnect too often, and refuses them temporarily.
 ///
@@ -37,18 +38,21 @@ struct FlapDetector: Sendable {
         guard var entry = self.entries[client] else {
             if self.entries.count >= Self.countMax { self.clean(now) }
             if self.entries.count < Self.countMax {
-                self.entries[client] = Entry(windowEnd: now + .seconds(Int64(self.limit.withinSeconds)), connects: 1)
+                self.entries[client] = Entry(
+                    windowEnd: now + max(.seconds(1), self.limit.within.settingTime),
+                    connects: 1
+                )
             }
             return true
         }
         guard now >= entry.heldUntil else { return false }
         if now >= entry.windowEnd {
-            entry = Entry(windowEnd: now + .seconds(Int64(self.limit.withinSeconds)), connects: 0)
+            entry = Entry(windowEnd: now + max(.seconds(1), self.limit.within.settingTime), connects: 0)
         }
         entry.connects += 1
         let isAllowed = entry.connects <= self.limit.connects
         if !isAllowed {
-            entry.heldUntil = now + .seconds(Int64(self.limit.holdOffSeconds))
+            entry.heldUntil = now + max(.seconds(1), self.limit.holdOff.settingTime)
             entry.windowEnd = entry.heldUntil
         }
         self.entries[client] = entry

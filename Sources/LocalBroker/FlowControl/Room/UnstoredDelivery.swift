@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 
 /// Delivers a client's QoS 1 message to connected subscribers although the disk is full. Confined to the shard's event
 /// loop.
@@ -9,7 +10,7 @@ import Protocol
 /// (`SubscriberWaits`).
 ///
 /// An offline session needs the disk, and so its messages wait for space. If that keeps a message from a connected
-/// subscriber for longer than `refusalDelaySeconds`, the offline session loses the message instead, as if its queue
+/// subscriber for longer than `refusalDelay`, the offline session loses the message instead, as if its queue
 /// were full. Only subscribers at QoS 1 or 2 count, so that watching a topic cannot cost anybody a message.
 ///
 /// A retained or QoS 2 message always needs the disk.
@@ -32,7 +33,7 @@ struct UnstoredDelivery {
             }
         }
         guard !self.omitted.isEmpty else { return }
-        let delay: TimeAmount = .seconds(Int64(shard.shared.configuration.refusalDelaySeconds))
+        let delay: TimeAmount = shard.shared.configuration.refusalDelay.settingTime
         guard self.hasConnectedSubscriber, let since = shard.shared.storageFault.since, shard.now - since >= delay
         else { return nil }
     }

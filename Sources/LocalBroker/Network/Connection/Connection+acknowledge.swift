@@ -26,7 +26,7 @@ extension Connection {
         after awaits: AckRequirements
     ) {
         defer {
-            if self.shard.configuration.writeDelayMilliseconds > 0,
+            if self.shard.configuration.writeDelay > .zero,
                 kind != .pubAck || self.acknowledgements.isNearWindow
             {
                 self.shard.skipWriteDelay(atPeersToo: awaits.peers)

@@ -26,7 +26,7 @@ extension Connection {
             return
         }
         let requested = self.requestedExpiry(connect)
-        let expiry = min(requested, self.shard.configuration.maximumSessionExpiry)
+        let expiry = min(requested, self.shard.configuration.sessionExpiryLimit)
         let isAnonymous = connect.clientIdentifier.isEmpty
         let clientID =
             isAnonymous
@@ -124,7 +124,7 @@ extension Connection {
     /// The effective keep alive: the client's own, unless that is 0 or exceeds the configured maximum.
     /// [MQTT-3.1.2-21], [MQTT-3.2.2-21]
     private func grantedKeepAlive(_ connect: Connect) -> UInt16 {
-        guard connect.version == .v5, let most = self.shard.configuration.maximumKeepAlive else {
+        guard connect.version == .v5, let most = self.shard.configuration.keepAliveLimit else {
             return connect.keepAlive
         }
         return connect.keepAlive == 0 ? most : min(connect.keepAlive, most)

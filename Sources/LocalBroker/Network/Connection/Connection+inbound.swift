@@ -448,7 +448,7 @@ extension Connection {
                     message: "DISCONNECT cannot set a session expiry interval if it was 0 in CONNECT"
                 )
             }
-            session.state.expirySeconds = min(expiry, self.shard.configuration.maximumSessionExpiry)
+            session.state.expirySeconds = min(expiry, self.shard.configuration.sessionExpiryLimit)
         }
         // Only a normal disconnection discards the will. [MQTT-3.14.4-3]
         if disconnect.reason == .success { self.will = nil }

@@ -12,7 +12,7 @@ extension Connection {
             return (.clientIdentifierNotValid, "empty client IDs are not allowed (setting: --empty-client-id)")
         }
         if connect.version != .v5, self.shard.configuration.limitsMQTT3KeepAlive,
-            let most = self.shard.configuration.maximumKeepAlive,
+            let most = self.shard.configuration.keepAliveLimit,
             connect.keepAlive == 0 || connect.keepAlive > most
         {
             // MQTT 3 has no return code for this case, so use "identifier rejected", as mosquitto does.

@@ -135,7 +135,7 @@ final class Connection: ChannelInboundHandler {
         self.shard.lostConnections.onOpened(self)
         self.announceIfAtVirtualAddress()
         self.enter()
-        self.check(at: self.shard.due(afterSeconds: self.shard.configuration.connectTimeoutSeconds))
+        self.check(at: self.shard.due(afterSeconds: max(1, self.shard.configuration.connectTimeout.settingSeconds)))
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -162,7 +162,7 @@ final class Connection: ChannelInboundHandler {
             return self.shard.lostConnections.end(self)
         }
         // The client's last packets are waiting for the authorizer. They are still handled if it decides in time.
-        let seconds = self.shard.shared.access.configuration.decisionTimeoutSeconds
+        let seconds = max(1, self.shard.shared.access.configuration.decisionTimeout.settingSeconds)
         access.endDeadline = self.shard.now + .seconds(Int64(max(1, seconds)))
     }
 

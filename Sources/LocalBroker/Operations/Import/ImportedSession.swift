@@ -64,7 +64,7 @@ extension SessionState {
         else {
             throw BrokerRefusal(.clientIdentifierNotValid, "the client ID cannot have a persistent session")
         }
-        self.expirySeconds = min(imported.expirySeconds, limits.maximumSessionExpiry)
+        self.expirySeconds = min(imported.expirySeconds, limits.sessionExpiryLimit)
         guard self.expirySeconds > 0 else { throw .exceeds("max-session-expiry") }
         let remaining: UInt32 = min(imported.remainingSeconds, self.expirySeconds)
         let end: UInt64? = self.expirySeconds == .max ? nil : shared.nowMilliseconds + UInt64(remaining) * 1_000

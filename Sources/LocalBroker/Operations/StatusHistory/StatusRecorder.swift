@@ -1,3 +1,4 @@
+import Support
 import Synchronization
 
 /// Adds a clock and a lock to a `StatusHistory`.
@@ -17,7 +18,7 @@ extension Broker {
     package func keepStatusHistory() {
         let interval: Int = HistoryRange.hour.intervalSeconds
         // Updates of `$SYS` are recorded too, which normally saves a second walk over all sessions.
-        if (1...interval).contains(self.shared.configuration.systemIntervalSeconds) { return }
+        if (1...interval).contains(self.shared.configuration.systemInterval.settingSeconds) { return }
         self.periodicWork.add(every: .seconds(interval)) { [weak self] in
             // This fails only if the broker has stopped.
             guard let self, let status: BrokerStatus = try? await self.status() else { return }

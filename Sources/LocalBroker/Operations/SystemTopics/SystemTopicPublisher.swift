@@ -46,7 +46,7 @@ extension Shard {
 extension Broker {
     /// Retains the cluster's health for this node's clients, unless `$SYS` is turned off.
     package func publishHealth(_ payload: [UInt8]) async {
-        guard self.shared.configuration.systemIntervalSeconds > 0 else { return }
+        guard self.shared.configuration.systemInterval > .zero else { return }
         let _: Void? = await self.query(0) { shard in
             shard.beginTick()
             // Every receiver copies the message before these closures return.

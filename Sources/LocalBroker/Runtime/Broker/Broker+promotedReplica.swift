@@ -98,10 +98,10 @@ extension Broker {
         configuration.shards = 1
         configuration.name = name
         configuration.storage = .custom(storage)
-        configuration.writeDelayMilliseconds = 0
+        configuration.writeDelay = .zero
         configuration.access = AccessConfiguration()
         configuration.memoryMark = .off
-        configuration.systemIntervalSeconds = 0
+        configuration.systemInterval = .zero
         configuration.promotion = PromotionSettings(
             rank: rank,
             willsHeldSeconds: willsHeldSeconds,
@@ -130,7 +130,7 @@ struct PromotionSettings: Sendable {
 
     /// How many of the primary's replicas come before this one.
     var rank: Int
-    /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
+    /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelay` is set; 0 for none.
     var willsHeldSeconds: UInt32
     /// The data by which each session recognizes its client's retransmitted QoS 2 messages. A session takes its part of
     /// the data along when it migrates.

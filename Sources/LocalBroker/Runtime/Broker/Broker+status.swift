@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 import Synchronization
 
 /// The version of this broker.
@@ -35,7 +36,7 @@ extension Broker {
     /// Publishes the `$SYS` topics immediately, so that the first client finds them, and then at every interval.
     func publishStatus() async throws {
         let (shards, shared) = (self.shards, self.shared)
-        let interval = shared.configuration.systemIntervalSeconds
+        let interval = shared.configuration.systemInterval.settingSeconds
         guard interval > 0, let first = shards.first else { return }
         let loop = first.eventLoop
         let publisher = try await loop.submit {

@@ -1,7 +1,10 @@
 public import Logging
 import NIOCore
+import Protocol
 
 /// The configuration of a ``Broker``. Every property has a usable default.
+///
+/// Durations are rounded up to whole seconds, and ``writeDelay`` to milliseconds.
 public struct BrokerConfiguration: Sendable {
     /// The listeners that accept MQTT clients, if any. Defaults to TCP port 1883 on all IPv4 addresses.
     public var listeners = [Listener(host: "0.0.0.0", port: 1883)]
@@ -55,15 +58,15 @@ public struct BrokerConfiguration: Sendable {
     public var outboundTopicAliasMaximum: UInt16 = 32
     /// How a shared subscription selects the member that receives a message. Defaults to ``ShareStrategy/local``.
     public var shareStrategy = ShareStrategy.local
-    /// How long the wills of an unreachable node's clients wait after its replica is promoted here, in seconds.
+    /// How long the wills of an unreachable node's clients wait after its replica is promoted here.
     ///
     /// Defaults to `nil`: 1.5 times the client's keep alive, within one to ten minutes.
-    public var failoverWillDelaySeconds: UInt32?
-    /// The maximum keep alive of MQTT 5 clients, in seconds. Defaults to `nil`: no limit.
+    public var failoverWillDelay: Duration?
+    /// The maximum keep alive of MQTT 5 clients, from 1 to 65,535 seconds. Defaults to `nil`: no limit.
     ///
     /// The broker assigns this interval to a client that requests a longer one or 0. [MQTT-3.1.2-21]
-    public var maximumKeepAlive: UInt16?
-    /// Whether ``maximumKeepAlive`` also applies to MQTT 3 clients. Defaults to `false`.
+    public var maximumKeepAliveInterval: Duration?
+    /// Whether ``maximumKeepAliveInterval`` also applies to MQTT 3 clients. Defaults to `false`.
     ///
     /// MQTT 3 cannot negotiate the interval, so clients that request a longer one or 0 are refused.
     public var limitsMQTT3KeepAlive = false
@@ -135,22 +138,22 @@ public struct BrokerConfiguration: Sendable {
     public var maximumRetainedMessages = 1_000_000
     /// The maximum total size of retained messages, in bytes. Defaults to 1 GiB, or less if ``memoryMark`` is low.
     public var maximumRetainedBytes = 1024 * 1024 * 1024
-    /// The time allowed for a new connection to send its CONNECT packet, in seconds. Defaults to 10.
-    public var connectTimeoutSeconds = 10
-    /// The maximum session expiry interval, in seconds. Defaults to `UInt32.max`: no limit.
-    public var maximumSessionExpiry = UInt32.max
+    /// The time allowed for a new connection to send its CONNECT packet. Defaults to 10 seconds; the minimum is 1.
+    public var connectTimeout: Duration = .seconds(10)
+    /// The maximum session expiry interval. Defaults to `nil`: no limit. `.zero` disables persistent sessions.
+    public var maximumSessionExpiryInterval: Duration?
     /// The storage for persistent sessions and retained messages. By default, they do not survive a restart.
     public var storage = StorageChoice.none
     /// When writes are flushed to disk. Defaults to `.always`.
     public var storageSync = StorageSync.always
-    /// How long writes are batched, in milliseconds, up to 2,000. Defaults to 0.
+    /// How long writes are batched. Defaults to `.zero`; the maximum is 2 seconds.
     ///
     /// Acknowledgements wait for the write. Messages delivered during the delay are never written, which reduces flash
     /// wear.
-    public var writeDelayMilliseconds = 0
-    /// How long the disk must be full or failing before MQTT 5 messages are refused instead of delayed, in seconds.
-    /// Defaults to 20.
-    public var refusalDelaySeconds: Int = 20
+    public var writeDelay: Duration = .zero { didSet { self.writeDelay = min(self.writeDelay, WriteDelay.maximum) } }
+    /// How long the disk must be full or failing before MQTT 5 messages are refused instead of delayed. Defaults to 20
+    /// seconds.
+    public var refusalDelay: Duration = .seconds(20)
     /// Whether the status and `$SYS` include storage statistics. False for memory storage that only feeds replicas on
     /// other nodes, since nothing in it outlives the process.
     package var showsStorage = true
@@ -174,8 +177,8 @@ public struct BrokerConfiguration: Sendable {
     ///
     /// A listener's own policy for anonymous clients takes precedence.
     public var allowsPublicAddresses = false
-    /// The interval between updates of the `$SYS` topics, in seconds. Defaults to 10; 0 disables them.
-    public var systemIntervalSeconds = 10
+    /// The interval between updates of the `$SYS` topics. Defaults to 10 seconds; `.zero` disables them.
+    public var systemInterval: Duration = .seconds(10)
     /// Whether connect and disconnect events are published under `$SYS/clients`.
     package var publishesClientEvents: Bool = false
     /// The broker's logger. Defaults to one with the label `dunlin.broker`.
@@ -183,6 +186,9 @@ public struct BrokerConfiguration: Sendable {
 
     /// The largest size that can be set, in bytes: 1 TiB, so that sums do not overflow.
     package static let bytesMax = 1 << 40
+
+    var keepAliveLimit: UInt16? { self.maximumKeepAliveInterval.map { max(1, UInt16(intervalOf: $0)) } }
+    var sessionExpiryLimit: UInt32 { self.maximumSessionExpiryInterval.map { UInt32(intervalOf: $0) } ?? .max }
 
     /// The number of event loops that the broker creates.
     var shardCount: Int { min(max(self.shards ?? Self.defaultShards, 1), 64) }

@@ -26,12 +26,14 @@ public struct AccessConfiguration: Sendable {
     public var authorizer: (any Authorizer)?
     /// Custom methods of enhanced authentication (MQTT 5, section 4.12).
     public var enhancedAuthenticators: [any EnhancedAuthenticator] = []
-    /// The time allowed for an authenticator or authorizer, in seconds. Defaults to 10. A timeout denies the request.
-    public var decisionTimeoutSeconds = 10
-    /// How long an authorizer's publish decisions are cached, in seconds. Defaults to 60; 0 disables the cache.
+    /// The time allowed for an authenticator or authorizer, rounded up to at least one whole second. Defaults to 10
+    /// seconds. A timeout denies the request.
+    public var decisionTimeout: Duration = .seconds(10)
+    /// How long an authorizer's publish decisions are cached, rounded up to seconds. Defaults to 60 seconds; `.zero`
+    /// disables the cache.
     ///
     /// Each client's cache holds up to 32 topics of at most 256 bytes. Decisions about subscriptions are not cached.
-    public var decisionCacheSeconds = 60
+    public var decisionCache: Duration = .seconds(60)
     /// The maximum number of pending logins, and separately of pending authorization requests. Defaults to 500.
     ///
     /// Further clients are refused with 0x89 (Server busy), and further authorization requests are denied.

@@ -79,7 +79,7 @@ final class AccessControl: Sendable {
         self.pool = state.passwords.isEmpty && !access.usesDirectory ? nil : NIOThreadPool(numberOfThreads: threads)
         self.state = Mutex(state)
         self.pool?.start()
-        let timeout = TimeAmount.seconds(Int64(max(1, access.decisionTimeoutSeconds)))
+        let timeout = max(.seconds(1), access.decisionTimeout.settingTime)
         let (pendingMax, timer) = (access.maximumPendingDecisions, access.decisionTimer)
         self.logins = DecisionPool(pendingMax: pendingMax, timeout: timeout, timer: timer)
         self.serviceLogins = DecisionPool(pendingMax: pendingMax, timeout: .minutes(1), timer: timer)

@@ -120,7 +120,7 @@ public enum AuthenticationDecision: Sendable {
 /// A pending decision delays only the client concerned. A client that requests enhanced authentication continues with
 /// it if the decision is `pass`.
 public protocol Authenticator: Sendable {
-    /// Authenticates one client. Called on any thread. After `decisionTimeoutSeconds` the task is cancelled and the
+    /// Authenticates one client. Called on any thread. After `decisionTimeout` the task is cancelled and the
     /// client refused.
     func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision
 
@@ -188,10 +188,10 @@ public enum AuthorizationDecision: Sendable, Hashable {
 
 /// Authorizes messages, wills and subscriptions that the ACL allows.
 ///
-/// A pending decision delays only that client's packets. Publish decisions are cached for `decisionCacheSeconds`.
+/// A pending decision delays only that client's packets. Publish decisions are cached for `decisionCache`.
 /// Messages that a client sent before it disconnected are still authorized and delivered.
 public protocol Authorizer: Sendable {
-    /// Authorizes one action. Called on any thread. After `decisionTimeoutSeconds` the task is cancelled and the action
+    /// Authorizes one action. Called on any thread. After `decisionTimeout` the task is cancelled and the action
     /// denied. An MQTT 3 client that is waiting for an acknowledgement is then disconnected without one.
     func authorize(_ request: AuthorizationRequest) async -> AuthorizationDecision
 }

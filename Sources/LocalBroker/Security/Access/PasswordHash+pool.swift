@@ -6,11 +6,7 @@ extension PasswordHash {
     /// A hash that matches no password, and takes as long to verify as one with the default number of iterations.
     ///
     /// Verify the passwords of unknown users against it, so that timing does not reveal which users exist.
-    public static var dummy: PasswordHash { Self.nobody }
-
-    /// An earlier name of `dummy`.
-    @_documentation(visibility: internal)
-    public static let nobody = PasswordHash(
+    public static let dummy: PasswordHash = PasswordHash(
         verifier: SCRAMVerifier(salt: Self.randomSalt(), iterations: Self.defaultIterations)
     )
 

@@ -28,7 +28,7 @@ final class VerifiedPasswords: Sendable {
 
     func contains(_ password: [UInt8], for hashes: [PasswordHash]) -> Bool {
         // The digest is computed for unknown users too, so that timing does not reveal which users exist.
-        let digest: UInt128 = Self.digest(password, hashes.isEmpty ? [.nobody] : hashes)
+        let digest: UInt128 = Self.digest(password, hashes.isEmpty ? [.dummy] : hashes)
         guard !hashes.isEmpty else { return false }
         return self.state.withLock { (state: inout State) -> Bool in
             // Keep a peer's digest as a local one, so that this node announces it too. The peer would otherwise lose it

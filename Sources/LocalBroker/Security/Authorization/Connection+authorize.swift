@@ -154,7 +154,7 @@ extension Connection {
 
     func cacheTime(_ access: ClientAccess) -> TimeAmount {
         access.topicAuthorization().cacheTime(
-            authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds
+            authorizerSeconds: self.shard.shared.access.configuration.decisionCache.settingSeconds
         )
     }
 

@@ -41,7 +41,7 @@ struct ConsoleLogin: Decodable {
     func check(_ access: ConsoleAccess) async -> (principal: ConsolePrincipal, owner: ConsoleSessions.Owner)? {
         let (user, password) = (self.user ?? "", self.password ?? "")
         let account: ConsoleUsers.Account? = access.users.account(of: user)
-        for hash in account?.hashes ?? [.nobody] {
+        for hash in account?.hashes ?? [.dummy] {
             guard await hash.verify(Array(password.utf8)) else { return nil }
         }
         guard let account else { return nil }

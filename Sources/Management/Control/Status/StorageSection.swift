@@ -59,7 +59,9 @@ extension StorageSection {
             changes: status.statistics.changes,
             failures: status.statistics.failures,
             writeSeconds: seconds,
-            corruption: status.corruption.map { Corruption(reason: $0.reason, file: $0.path, kept: $0.kept) },
+            corruption: status.corruption.map {
+                Corruption(reason: $0.reason, file: $0.path, kept: $0.recoveredValues)
+            },
             error: status.health.reason
         )
     }

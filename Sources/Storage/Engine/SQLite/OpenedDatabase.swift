@@ -6,7 +6,7 @@ struct OpenedDatabase: Sendable {
     let changeLog: ChangeLog
     /// Whether all rows are known to be intact.
     let isVerified: Bool
-    var corruption: SQLiteStorage.Damage?
+    var corruption: SQLiteStorage.Corruption?
 
     /// The directory must be locked.
     ///
@@ -34,7 +34,7 @@ struct OpenedDatabase: Sendable {
         do {
             var opened: OpenedDatabase = try await Self.recover(directory, DatabaseAccess.open(path), checkTime: nil)
             let kept: Int = try await opened.access.queue.run { try DatabaseRepair.count($0) }
-            opened.corruption = SQLiteStorage.Damage(reason: reason, path: aside, kept: kept)
+            opened.corruption = SQLiteStorage.Corruption(reason: reason, path: aside, recoveredValues: kept)
             return opened
         } catch let error as DatabaseError {
             throw StorageError.notUsable(path: directory, reason: SQLiteStorage.reason(error))

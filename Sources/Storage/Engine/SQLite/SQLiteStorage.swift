@@ -9,26 +9,18 @@ import Synchronization
 /// database is complete only together with the other files in the directory.
 public final class SQLiteStorage: Storage {
     /// A report of corruption found in a database.
-    ///
-    /// `reason` describes the corruption, `path` is where the corrupt database was moved, and `recoveredValues` is the
-    /// number of values recovered into the new database.
-    public typealias Corruption = Damage
-
-    /// An earlier name of `Corruption`.
-    @_documentation(visibility: internal)
-    public struct Damage: Sendable, Equatable {
+    public struct Corruption: Sendable, Equatable {
+        /// A description of the corruption.
         public var reason: String
         /// The path to which the corrupt database was moved.
         public var path: String
         /// The number of values recovered into the new database.
-        public var recoveredValues: Int { self.kept }
-        /// An earlier name of `recoveredValues`.
-        public var kept: Int
+        public var recoveredValues: Int
 
-        package init(reason: String, path: String, kept: Int) {
+        package init(reason: String, path: String, recoveredValues: Int) {
             self.reason = reason
             self.path = path
-            self.kept = kept
+            self.recoveredValues = recoveredValues
         }
     }
 
@@ -40,10 +32,7 @@ public final class SQLiteStorage: Storage {
     private static let checkTime = Duration.milliseconds(500)
 
     /// The corruption found when the database was opened, if any.
-    public var corruption: Corruption? { self.damage }
-    /// An earlier name of `corruption`.
-    @_documentation(visibility: internal)
-    public let damage: Damage?
+    public let corruption: Corruption?
     /// The name of the missing log file, if the database was copied from a running node without it.
     package let missingLog: String?
     /// Whether the change log lacked its end marker at startup, as happens after a power failure.
@@ -82,7 +71,7 @@ public final class SQLiteStorage: Storage {
         self.state = Mutex(State(access: opened.access))
         self.lock = lock
         self.reserve = DiskReserve(directory: directory)
-        self.damage = opened.corruption
+        self.corruption = opened.corruption
     }
 
     /// Safe on any thread, even while the disk blocks.
@@ -260,7 +249,7 @@ public final class SQLiteStorage: Storage {
     }
 
     /// Calls `scrub` periodically, until the storage is closed.
-    package func startScrubbing(onDecay: @escaping @Sendable (Damage) -> Void) {
+    package func startScrubbing(onDecay: @escaping @Sendable (Corruption) -> Void) {
         let task: Task<Void, any Error> = Task.detached { [weak self] in
             var schedule = ScrubSchedule()
             while self != nil {
@@ -278,7 +267,7 @@ public final class SQLiteStorage: Storage {
     /// is reported through `health`.
     ///
     /// - Parameter onDecay: called for a corrupt log, whose changes have been written again from memory.
-    func scrub(onDecay: @Sendable (Damage) -> Void) async throws {
+    func scrub(onDecay: @Sendable (Corruption) -> Void) async throws {
         // Only a restart reads the logs, so they are applied while memory still has their contents. If that fails, the
         // next write retries and reports the error.
         let decayed: [String]? = try? await self.withChangeLog { changeLog, database in
@@ -292,7 +281,7 @@ public final class SQLiteStorage: Storage {
             }
         }
         for path in decayed ?? [] {
-            onDecay(Damage(reason: "the medium does not return what was written", path: path, kept: 0))
+            onDecay(Corruption(reason: "the medium does not return what was written", path: path, recoveredValues: 0))
         }
         if let error: DatabaseError = try await self.backgroundCheck.scrub() { self.requestRepair(after: error) }
     }

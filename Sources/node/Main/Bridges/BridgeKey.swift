@@ -2,6 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
+import Support
 
 /// A key of a bridge in the settings file, with the conversions between its text and `BridgeConfiguration`.
 ///
@@ -50,26 +51,30 @@ struct BridgeKey: Sendable {
         Self.text("proxy-password-file", \.proxyPasswordFile),
         Self.keyword("version", \.version),
         Self.toggle("try-private", \.triesBridgeProtocol),
-        Self.seconds("keep-alive", \.keepAliveSeconds),
-        Self.seconds("session-expiry", \.sessionExpirySeconds),
+        Self.seconds("keep-alive", \.keepAlive),
+        Self.seconds("session-expiry", \.sessionExpiry),
         Self.toggle("compression", \.usesCompression),
-        Self.scalar(
-            "batch-time",
-            \.batchTime,
-            valid: "a whole number of seconds, such as 10",
-            parse: { TimeValue.seconds($0).map { Swift.Duration.seconds($0) } },
-            format: { "\($0.components.seconds)" }
-        ),
+        Self.seconds("batch-time", \.batchTime),
         Self.size("queue-size", \.queueBytes),
         Self.keyword("queue-full", \.queueFull),
-        Self.limit("queue-age", \.queueAgeSeconds, valid: "a number of seconds, or unlimited, such as 86400 or 7d") {
-            TimeValue.seconds($0)
-        },
+        Self.limit(
+            "queue-age",
+            \.queueAge,
+            valid: "a number of seconds, or unlimited, such as 86400 or 7d",
+            parse: { TimeValue.seconds($0).map { .seconds($0) } },
+            number: { $0.settingSeconds }
+        ),
         Self.optional("max-inflight", \.maximumInflight, valid: "a number, such as 100", parse: { Int($0) }),
         Self.size("max-packet-size", \.maximumPacketSize),
-        Self.limit("message-rate", \.messageRate, valid: "messages per second, or unlimited, such as 100") { Int($0) },
-        Self.seconds("retry-max", \.maximumRetrySeconds),
-        Self.seconds("ack-timeout", \.acknowledgementTimeoutSeconds),
+        Self.limit(
+            "message-rate",
+            \.messageRate,
+            valid: "messages per second, or unlimited, such as 100",
+            parse: { Int($0) },
+            number: { $0 }
+        ),
+        Self.seconds("retry-max", \.maximumRetry),
+        Self.seconds("ack-timeout", \.acknowledgementTimeout),
         Self.text("state-topic", \.stateTopic),
         Self.text("local-state-topic", \.localStateTopic),
         Self.text("health-topic", \.healthTopic),
@@ -130,13 +135,13 @@ struct BridgeKey: Sendable {
         Self.scalar(name, path, valid: "true or false", parse: SettingLayer.boolean, format: { "\($0)" })
     }
 
-    private static func seconds(_ name: String, _ path: Path<Int>) -> BridgeKey {
+    private static func seconds(_ name: String, _ path: Path<Swift.Duration>) -> BridgeKey {
         Self.scalar(
             name,
             path,
-            valid: "a number of seconds, such as 60",
-            parse: { TimeValue.seconds($0) },
-            format: { "\($0)" }
+            valid: "a whole number of seconds, such as 60",
+            parse: { TimeValue.seconds($0).map { .seconds($0) } },
+            format: { "\($0.settingSeconds)" }
         )
     }
 
@@ -145,22 +150,23 @@ struct BridgeKey: Sendable {
         return Self.optional(name, path, valid: valid, parse: Number.size)
     }
 
-    private static func limit(
+    private static func limit<Value: Sendable>(
         _ name: String,
-        _ path: Path<Int?>,
+        _ path: Path<Value?>,
         valid: String,
-        parse: @escaping @Sendable (String) -> Int?
+        parse: @escaping @Sendable (String) -> Value?,
+        number: @escaping @Sendable (Value) -> Int
     ) -> BridgeKey {
         Self.scalar(
             name,
             path,
             valid: valid,
-            parse: { (text: String) -> Int?? in
-                if let number: Int = parse(text) { return .some(number) }
+            parse: { (text: String) -> Value?? in
+                if let value: Value = parse(text) { return .some(value) }
                 guard text.lowercased() == "unlimited" else { return .none }
                 return .some(nil)
             },
-            format: { (value: Int?) -> String? in Maximum(value).defaultValueDescription }
+            format: { (value: Value?) -> String? in Maximum(value.map(number)).defaultValueDescription }
         )
     }
 

@@ -103,7 +103,7 @@ struct UplinkOptions: ParsableArguments {
         bridge.certificateFile = self.uplinkTlsCert?.path
         bridge.privateKeyFile = self.uplinkTlsKey?.path
         bridge.batchTime = .seconds(self.uplinkBatchTime.value)
-        bridge.keepAliveSeconds = self.uplinkKeepAlive.value
+        bridge.keepAlive = .seconds(self.uplinkKeepAlive.value)
         bridge.usesCompression = self.uplinkCompression
         return bridge
     }

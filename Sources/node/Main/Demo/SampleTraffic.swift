@@ -80,8 +80,8 @@ final class SampleTraffic: Sendable {
 
     private static func configuration(_ clientID: String, _ servers: [ServerAddress]) -> MQTTClientConfiguration {
         var configuration = MQTTClientConfiguration(servers: servers, clientID: clientID)
-        configuration.session = .kept(seconds: .max)
-        configuration.reconnect.longestPauseSeconds = 1
+        configuration.session = .persistent(expiry: nil)
+        configuration.reconnect.longestPause = .seconds(1)
         // Log lines would break up the terminal's status line.
         configuration.logger = Logger(label: clientID) { _ in SwiftLogNoOpLogHandler() }
         return configuration

@@ -154,25 +154,25 @@ struct TranslatedBridge {
         self.configuration.triesBridgeProtocol = self.section["try_private"]?.isOn ?? true
         self.configuration.maximumPacketSize = self.section["bridge_max_packet_size"]?.limit.flatMap { Int($0) }
         if let seconds: Int = self.number("keepalive_interval") {
-            self.configuration.keepAliveSeconds = max(seconds, Self.keepAliveSecondsMin)
+            self.configuration.keepAlive = .seconds(max(seconds, Self.keepAliveSecondsMin))
         }
     }
 
     private mutating func translateSessions() {
         let isClean: Bool = self.section.isOn("cleansession")
-        if isClean { self.configuration.sessionExpirySeconds = 0 }
+        if isClean { self.configuration.sessionExpiry = .zero }
         if self.section["local_cleansession"]?.isOn ?? isClean { self.configuration.queueBytes = 0 }
         guard let seconds: Int = self.number("bridge_session_expiry_interval") else { return }
         guard !isClean, self.section["bridge_protocol_version"]?.word == "mqttv50" else {
             return self.note("bridge_session_expiry_interval", "ignored: it needs mqttv50 and cleansession false")
         }
-        self.configuration.sessionExpirySeconds = seconds
+        self.configuration.sessionExpiry = .seconds(seconds)
     }
 
     private mutating func translateRestarts() {
         // The value is either a constant retry delay, or the initial and maximum delays of a backoff.
         let pauses: [Int] = self.section["restart_timeout"]?.words.prefix(2).compactMap { Int($0) } ?? []
-        self.configuration.maximumRetrySeconds = max(pauses.max() ?? Self.defaultRetrySeconds, 1)
+        self.configuration.maximumRetry = .seconds(max(pauses.max() ?? Self.defaultRetrySeconds, 1))
         if let type: String = self.section["start_type"]?.word, type != "automatic" {
             self.disable("start_type", "only start_type automatic is supported; enable it if it may stay connected")
         }

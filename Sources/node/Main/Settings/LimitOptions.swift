@@ -1,6 +1,7 @@
 import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
+import Support
 
 /// Limits of clients and of the node.
 struct LimitOptions: OptionsWithTraits {
@@ -22,11 +23,11 @@ struct LimitOptions: OptionsWithTraits {
         help: .number(
             "Time allowed for a new connection to send a complete CONNECT packet.",
             "seconds",
-            default: \.connectTimeoutSeconds
+            default: \.connectTimeout.settingSeconds
         ),
         transform: Number.seconds(1...3600)
     )
-    var connectTimeout = BrokerConfiguration.standard.connectTimeoutSeconds
+    var connectTimeout = BrokerConfiguration.standard.connectTimeout.settingSeconds
 
     // The packet sizes are not reloadable, because they have been announced to clients and peers.
     @Option(
@@ -222,9 +223,9 @@ struct LimitOptions: OptionsWithTraits {
         configuration.maximumSessions = self.maxSessions
         configuration.memoryMark = self.memoryMark.mark
         configuration.flapLimit = self.flapConnects.count.map {
-            .init(connects: $0, withinSeconds: self.flapWithin, holdOffSeconds: self.flapHoldOff)
+            .init(connects: $0, within: .seconds(self.flapWithin), holdOff: .seconds(self.flapHoldOff))
         }
-        configuration.connectTimeoutSeconds = self.connectTimeout
+        configuration.connectTimeout = .seconds(self.connectTimeout)
         configuration.maximumPacketSize = self.maxPacketSize
         configuration.maximumInflight = self.maxInflight
         let standard: BrokerConfiguration = .standard

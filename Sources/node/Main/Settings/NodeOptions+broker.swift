@@ -17,7 +17,7 @@ extension NodeOptions {
         self.access.apply(to: &configuration)
         configuration.access.trustedProxies = self.wsListener.wsTrustedProxy.map(\.text)
         self.storage.apply(to: &configuration)
-        configuration.systemIntervalSeconds = self.output.sysInterval
+        configuration.systemInterval = .seconds(self.output.sysInterval)
         configuration.publishesClientEvents = self.output.clientEvents
         configuration.logger = Logger(label: "dunlin.broker")
         return configuration

@@ -19,18 +19,18 @@ extension NodeOptions {
         node.linkCertificates = self.cluster.linkCertificates
         node.allowsUnprotectedCluster = self.cluster.unprotectedCluster
         node.gossipLabel = self.cluster.gossipLabel
-        node.gossipPace = self.cluster.gossipProfile
+        node.gossipProfile = self.cluster.gossipProfile
         node.gossipPacketBytes = self.cluster.gossipMtu
         node.compressesGossip = self.cluster.gossipCompress
         node.linkCompression = self.cluster.linkCompression.value
-        node.drainSeconds = self.cluster.drainTime
-        node.drainNoticeSeconds = self.cluster.drainNotice
+        node.drain = .seconds(self.cluster.drainTime)
+        node.drainNotice = .seconds(self.cluster.drainNotice)
         node.virtualAddress = self.addresses.virtualAddress?.description
         node.replicas = self.replicas.replicas
         node.withoutReplica = self.replicas.withoutReplica
-        node.broker.failoverWillDelaySeconds = self.replicas.failoverWillDelay.seconds
+        node.broker.failoverWillDelay = self.replicas.failoverWillDelay.seconds.map { .seconds($0) }
         node.failoverReplayFilters = self.replicas.failoverReplay
-        node.failoverReplaySeconds = self.replicas.failoverReplayTime
+        node.failoverReplay = .seconds(self.replicas.failoverReplayTime)
         node.failoverReplayBytes = self.replicas.failoverReplayBytes
         node.zone = self.replicas.zone
         return node

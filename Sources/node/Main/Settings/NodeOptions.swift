@@ -301,11 +301,11 @@ struct OutputOptions: OptionsWithTraits {
         help: .number(
             "Interval between $SYS topic updates; 0 disables them.",
             "seconds",
-            default: \.systemIntervalSeconds
+            default: \.systemInterval.settingSeconds
         ),
         transform: Number.seconds(0...86_400)
     )
-    var sysInterval = BrokerConfiguration.standard.systemIntervalSeconds
+    var sysInterval = BrokerConfiguration.standard.systemInterval.settingSeconds
 
     @Flag(inversion: .prefixedNo, help: "Publish client connect and disconnect events under $SYS/clients.")
     var clientEvents: Bool = false

@@ -109,10 +109,10 @@ struct ProtocolOptions: OptionsWithTraits {
 
     func apply(to configuration: inout BrokerConfiguration) {
         switch self.maxSessionExpiry {
-        case .seconds(let seconds): configuration.maximumSessionExpiry = seconds
-        case .unlimited: configuration.maximumSessionExpiry = .max
+        case .seconds(let seconds): configuration.maximumSessionExpiryInterval = .seconds(seconds)
+        case .unlimited: configuration.maximumSessionExpiryInterval = nil
         }
-        configuration.maximumKeepAlive = self.maxKeepAlive.map(UInt16.init(clamping:))
+        configuration.maximumKeepAliveInterval = self.maxKeepAlive.map { .seconds($0) }
         configuration.limitsMQTT3KeepAlive = self.maxKeepAliveMqtt3
         configuration.allowsRetained = self.retain
         configuration.isSparkplugAware = self.sparkplugAware

@@ -2,6 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
+import Support
 
 /// The settings for persistent storage.
 struct StorageOptions: OptionsWithTraits {
@@ -27,11 +28,11 @@ struct StorageOptions: OptionsWithTraits {
         help: .number(
             "Batch writes for this long to reduce flash wear. Acknowledgements are delayed too.",
             "ms",
-            default: \.writeDelayMilliseconds
+            default: \.writeDelay.settingMilliseconds
         ),
         transform: Number.milliseconds(0...2000)
     )
-    var writeDelay = BrokerConfiguration.standard.writeDelayMilliseconds
+    var writeDelay = BrokerConfiguration.standard.writeDelay.settingMilliseconds
 
     @Option(
         help: .number(
@@ -47,11 +48,11 @@ struct StorageOptions: OptionsWithTraits {
         help: .number(
             "How long the disk must be full or failing before MQTT 5 messages are refused instead of delayed.",
             "seconds",
-            default: \.refusalDelaySeconds
+            default: \.refusalDelay.settingSeconds
         ),
         transform: Number.seconds(0...3600)
     )
-    var refusalDelay: Int = BrokerConfiguration.standard.refusalDelaySeconds
+    var refusalDelay: Int = BrokerConfiguration.standard.refusalDelay.settingSeconds
 
     /// The directory to use if `data` is not set. It follows from the environment and the node's name.
     var defaultDirectory: String?
@@ -62,9 +63,9 @@ struct StorageOptions: OptionsWithTraits {
     func apply(to configuration: inout BrokerConfiguration) {
         configuration.storage = self.directory.map { .directory($0) } ?? .none
         configuration.storageSync = self.sync.policy
-        configuration.writeDelayMilliseconds = self.writeDelay
+        configuration.writeDelay = .milliseconds(self.writeDelay)
         configuration.queueMemoryBytes = self.queueMemory
-        configuration.refusalDelaySeconds = self.refusalDelay
+        configuration.refusalDelay = .seconds(self.refusalDelay)
     }
 
     /// Settings that contradict each other.
@@ -110,7 +111,7 @@ enum SyncTime: SettingValue, Equatable {
     var policy: StorageSync {
         switch self {
         case .always: .always
-        case .milliseconds(let number): .interval(milliseconds: number)
+        case .milliseconds(let number): .every(.milliseconds(number))
         case .os: .os
         }
     }

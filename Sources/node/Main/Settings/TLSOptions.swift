@@ -54,7 +54,7 @@ struct TLSOptions: OptionsWithTraits {
         var options = BrokerConfiguration.Listener.TLSOptions(
             certificateFile: certificate.path,
             privateKeyFile: key.path,
-            authorityFile: self.tlsCa?.path,
+            caFile: self.tlsCa?.path,
             clientCertificates: self.tlsClientCertificates.policy,
             userNameFromCertificate: self.tlsUserName,
             minimumVersion: self.tlsMinVersion.version

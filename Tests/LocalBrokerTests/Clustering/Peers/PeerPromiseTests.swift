@@ -115,7 +115,7 @@ struct PeerPromiseTests {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
         try await TestBroker.run(configuration) { broker in
             let peer = try await broker.attachPeer("b")

@@ -54,7 +54,7 @@ extension BrokerConfiguration {
     /// A test configuration in which hooks do not time out.
     static func hooked(_ configure: (inout BrokerConfiguration) -> Void) -> BrokerConfiguration {
         .test { configuration in
-            configuration.hooks.timeoutSeconds = 1000
+            configuration.hooks.timeout = .seconds(1000)
             configure(&configuration)
         }
     }

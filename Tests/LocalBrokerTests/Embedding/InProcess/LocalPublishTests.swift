@@ -164,7 +164,7 @@ struct LocalPublishTests {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
         try await TestBroker.run(configuration) { broker in
             let client = try await broker.connect("a", isPersistent: true)

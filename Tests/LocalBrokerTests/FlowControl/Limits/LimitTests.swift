@@ -145,7 +145,7 @@ struct ConnectionLimitTests {
     @Test("a client that connects too often is refused with 0x9F, and others are unaffected")
     func flapping() async throws {
         try await TestBroker.run(
-            .test { $0.flapLimit = .init(connects: 2, withinSeconds: 1000, holdOffSeconds: 1000) }
+            .test { $0.flapLimit = .init(connects: 2, within: .seconds(1000), holdOff: .seconds(1000)) }
         ) { broker in
             for _ in 0..<2 { try await broker.connect("a").disconnect() }
             let (client, reason) = try await self.response(broker, "a")

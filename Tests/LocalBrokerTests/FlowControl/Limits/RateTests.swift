@@ -53,7 +53,7 @@ struct RateTests {
 @Suite("Clients that reconnect too often")
 struct FlapDetectorTests {
     private func detector() -> FlapDetector {
-        FlapDetector(.init(connects: 3, withinSeconds: 10, holdOffSeconds: 60))
+        FlapDetector(.init(connects: 3, within: .seconds(10), holdOff: .seconds(60)))
     }
 
     private func connects(

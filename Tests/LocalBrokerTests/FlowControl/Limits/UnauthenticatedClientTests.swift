@@ -146,7 +146,7 @@ struct UnauthenticatedClientTests {
     @Test("unauthorized messages are counted as received, and count towards the client's rate limit")
     func refusedMessages() async throws {
         let configuration = BrokerConfiguration.test {
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
             $0.access.authorizer = DenyAll()
             $0.clientMessageRate = .init(perSecond: 1, burst: 3)
         }

@@ -215,7 +215,7 @@ struct TLSListenerTests {
             testDescription: "no authority file",
             spoil: {
                 $1.clientCertificates = .required
-                $1.authorityFile = $0.path("none.ca")
+                $1.caFile = $0.path("none.ca")
             },
             name: "/none.ca",
             reason: "No such file"
@@ -309,7 +309,7 @@ struct TLSListenerTests {
         arguments: [0, 1, 3, 100]
     )
     func slowHandshake(length: Int) async throws {
-        try await TestCertificates.runBroker(.test { $0.connectTimeoutSeconds = 1 }) { _, broker in
+        try await TestCertificates.runBroker(.test { $0.connectTimeout = .seconds(1) }) { _, broker in
             let wire = try await TestWire(to: broker.address)
             // These bytes are the start of a TLS handshake record.
             let beginning: [UInt8] = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3] + Array(repeating: 7, count: 100)

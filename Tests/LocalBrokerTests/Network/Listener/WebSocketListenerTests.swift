@@ -86,7 +86,7 @@ struct WebSocketListenerTests {
 
     @Test("a connection with an incomplete WebSocket upgrade request is closed after the connect timeout")
     func slowRequest() async throws {
-        try await Self.run(.test { $0.connectTimeoutSeconds = 1 }) { broker in
+        try await Self.run(.test { $0.connectTimeout = .seconds(1) }) { broker in
             let wire = try await TestWire(to: broker.address)
             // The write fails if the timeout has already expired on a busy machine.
             try? await wire.send("GET /mqtt HTTP/1.1\r\nHost: h\r\n")

@@ -111,7 +111,7 @@ struct SteeringTests {
         let storage = MemoryStorage()
         let configuration = BrokerConfiguration.test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
         try await TestBroker.run(configuration) { broker async throws in
             let client = try await broker.connect("c", isPersistent: true)

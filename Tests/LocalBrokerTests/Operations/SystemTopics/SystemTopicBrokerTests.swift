@@ -37,7 +37,7 @@ struct SystemTopicBrokerTests {
 
     @Test("a filter that begins with a wildcard does not match $SYS topics")
     func hidden() async throws {
-        try await TestBroker.run(.test { $0.systemIntervalSeconds = 1 }) { broker in
+        try await TestBroker.run(.test { $0.systemInterval = .seconds(1) }) { broker in
             let client = try await broker.connect("a")
             try await client.subscribe("#")
             try await client.subscribe("+/broker/#")
@@ -50,7 +50,7 @@ struct SystemTopicBrokerTests {
 
     @Test("$SYS values are updated at each interval and are not sent to peers")
     func updates() async throws {
-        try await TestBroker.run(.test { $0.systemIntervalSeconds = 1 }) { broker in
+        try await TestBroker.run(.test { $0.systemInterval = .seconds(1) }) { broker in
             let peer = try await broker.attachPeer("other")
             try await peer.subscribe("$SYS/#")
             let client = try await broker.connect("a")
@@ -79,7 +79,7 @@ struct SystemTopicBrokerTests {
 
     @Test("with a $SYS interval of 0, the broker publishes no $SYS topics")
     func off() async throws {
-        try await TestBroker.run(.test { $0.systemIntervalSeconds = 0 }) { broker in
+        try await TestBroker.run(.test { $0.systemInterval = .zero }) { broker in
             let client = try await broker.connect("a")
             try await client.subscribe("$SYS/#")
             try await client.expectNothing()
@@ -88,7 +88,7 @@ struct SystemTopicBrokerTests {
 
     @Test("additional statistics registered for $SYS reach the first subscriber and are refreshed at each interval")
     func others() async throws {
-        let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
+        let inner = try await Broker.make(configuration: .test { $0.systemInterval = .seconds(1) })
         let calls = Atomic<Int>(0)
         inner.addSystemTopicValues { [("ring/asked", calls.add(1, ordering: .relaxed).newValue)] }
         try await inner.bindListeners()

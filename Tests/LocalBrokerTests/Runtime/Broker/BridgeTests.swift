@@ -54,7 +54,7 @@ struct BridgeTests {
     func restored() async throws {
         let configuration = BrokerConfiguration.test {
             $0.storage = .custom(MemoryStorage())
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
         }
         try await TestBroker.run(configuration) { broker in
             try await broker.connected(Self.connect(isPersistent: true)).0.subscribe("t")
@@ -96,7 +96,7 @@ struct BridgeTests {
     )
     func found(filter: String) async throws {
         // The statistics are published only once.
-        try await TestBroker.run(.test { $0.systemIntervalSeconds = 1000 }) { broker in
+        try await TestBroker.run(.test { $0.systemInterval = .seconds(1000) }) { broker in
             try await broker.connected(Self.connect()).0.publish(Self.state, "1", retain: true)
             let client = try await broker.connect("c")
             try await client.subscribe(filter)

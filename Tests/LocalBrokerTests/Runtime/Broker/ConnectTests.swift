@@ -63,7 +63,7 @@ struct ConnectTests {
 
     @Test("a session expiry above the limit is reduced and reported in CONNACK")
     func expiryLimit() async throws {
-        try await TestBroker.run(.test { $0.maximumSessionExpiry = 100 }) { broker in
+        try await TestBroker.run(.test { $0.maximumSessionExpiryInterval = .seconds(100) }) { broker in
             let response = try await broker.connected(.test("a", isPersistent: true)).1
             #expect(response.properties.sessionExpiryInterval == 100)
         }
@@ -136,7 +136,7 @@ struct ConnectTests {
 
     @Test("the broker closes a connection that does not send a complete CONNECT within the connect timeout")
     func timeout() async throws {
-        try await TestBroker.run(.test { $0.connectTimeoutSeconds = 1 }) { broker in
+        try await TestBroker.run(.test { $0.connectTimeout = .seconds(1) }) { broker in
             let silent = try await broker.client(.v311)
             let slow = try await broker.client(.v311)
             // On a busy machine, the timeout may expire before anything is sent.

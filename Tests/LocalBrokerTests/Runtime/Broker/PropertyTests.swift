@@ -205,7 +205,7 @@ struct PropertyTests {
 
     @Test("a keep alive of 0 or above the limit is overridden by Server Keep Alive [MQTT-3.2.2-21]")
     func serverKeepAlive() async throws {
-        try await TestBroker.run(.test { $0.maximumKeepAlive = 60 }) { broker in
+        try await TestBroker.run(.test { $0.maximumKeepAliveInterval = .seconds(60) }) { broker in
             for (requested, reported) in [(120, 60), (0, 60), (60, nil), (10, nil)] as [(UInt16, UInt16?)] {
                 let response = try await broker.connected(.test("a", keepAlive: requested)).1
                 #expect(response.properties.serverKeepAlive == reported)
@@ -226,7 +226,7 @@ struct PropertyTests {
 
     @Test("publishing under $SYS is refused, with a reason string only if requested [MQTT-3.1.2-29]")
     func systemTopic() async throws {
-        try await TestBroker.run(.test { $0.systemIntervalSeconds = 0 }) { broker in
+        try await TestBroker.run(.test { $0.systemInterval = .zero }) { broker in
             let watcher = try await broker.connect("w")
             try await watcher.subscribe("$SYS/#")
             for wants in [true, false] {

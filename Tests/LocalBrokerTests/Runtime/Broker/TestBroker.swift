@@ -113,8 +113,8 @@ extension BrokerConfiguration {
         configuration.logger.logLevel = .critical
         // A test may be scheduled very late when all tests run in parallel, so timeouts are long unless a test sets
         // them.
-        configuration.connectTimeoutSeconds = 1000
-        configuration.access.decisionTimeoutSeconds = 1000
+        configuration.connectTimeout = .seconds(1000)
+        configuration.access.decisionTimeout = .seconds(1000)
         configuration.peerWaitMax = .seconds(1000)
         configuration.peerStallCheckInterval = .seconds(1000)
         configure(&configuration)

@@ -53,7 +53,7 @@ struct AuthorizerTests {
     }
 
     private func run(_ body: (TestBroker, TestAuthorizer) async throws -> Void) async throws {
-        try await self.run(\.access.decisionTimeoutSeconds, 1000, body)
+        try await self.run(\.access.decisionTimeout, .seconds(1000), body)
     }
 
     /// Runs a test with a `TestAuthorizer` and one changed broker setting.
@@ -133,7 +133,7 @@ struct AuthorizerTests {
 
     @Test("with a cache time of 0, the authorizer is called for every message")
     func uncached() async throws {
-        try await self.run(\.access.decisionCacheSeconds, 0) { broker, authorizer in
+        try await self.run(\.access.decisionCache, .zero) { broker, authorizer in
             let client = try await broker.connect("c1")
             for _ in 0..<5 { try await client.publish("ok/1", "x") }
             #expect(authorizer.requests.count == 5)

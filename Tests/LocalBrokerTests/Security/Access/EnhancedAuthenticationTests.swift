@@ -181,7 +181,7 @@ struct EnhancedAuthenticationTests {
     func timeout() async throws {
         try await TestFiles.run { files in
             let configuration = try BrokerConfiguration.access(passwords: files.writePasswords("alice")) {
-                $0.connectTimeoutSeconds = 4
+                $0.connectTimeout = .seconds(4)
             }
             await (try self.expectTimeout(configuration)).stop()
         }

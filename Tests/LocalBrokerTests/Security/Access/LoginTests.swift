@@ -116,7 +116,7 @@ struct LoginTests {
             // The cost of the hash does not matter here.
             let hash = TestFiles.hash("pw")
             let path = try files.write("passwords", (0..<count).map { "u\($0):\(hash)\n" }.joined())
-            try await TestBroker.run(.access(passwords: path) { $0.access.decisionTimeoutSeconds = 60 }) { broker in
+            try await TestBroker.run(.access(passwords: path) { $0.access.decisionTimeout = .seconds(60) }) { broker in
                 let reasons = try await withThrowingTaskGroup(of: ReasonCode.self) { group in
                     for index in 0..<count {
                         group.addTask {
@@ -245,7 +245,7 @@ struct LoginTests {
         let clock = DecisionClock()
         let configuration = BrokerConfiguration.test {
             $0.access.authenticator = authenticator
-            $0.access.decisionTimeoutSeconds = 7
+            $0.access.decisionTimeout = .seconds(7)
             $0.access.decisionTimer = clock.timer
         }
         try await TestBroker.run(configuration) { broker in
@@ -325,7 +325,7 @@ struct LoginTests {
         }
         let configuration = BrokerConfiguration.test {
             $0.access.authenticator = authenticator
-            $0.access.decisionTimeoutSeconds = 3600
+            $0.access.decisionTimeout = .seconds(3600)
         }
         try await TestBroker.run(configuration) { broker in
             let client = try await broker.client()

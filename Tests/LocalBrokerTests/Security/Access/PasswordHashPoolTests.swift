@@ -24,9 +24,9 @@ struct PasswordHashPoolTests {
 
     @Test("the decoy password hash for unknown users has the default cost and rejects an empty password")
     func nobody() async throws {
-        #expect(PasswordHash.nobody.effort == PasswordEffort(sha256Rounds: PasswordHash.defaultIterations))
-        #expect(await !PasswordHash.nobody.verify([]))
-        #expect(try PasswordHash(PasswordHash.nobody.description) == .nobody)
+        #expect(PasswordHash.dummy.effort == PasswordEffort(sha256Rounds: PasswordHash.defaultIterations))
+        #expect(await !PasswordHash.dummy.verify([]))
+        #expect(try PasswordHash(PasswordHash.dummy.description) == .dummy)
     }
 
     /// Work that blocks its thread until the test releases it.

@@ -12,7 +12,7 @@ struct RefusedPasswordsTests {
         let attempts = cases.map { refused.attempt(user: $0, password: Array($1.utf8), source: $2) }
         refused.insert(attempts[0], for: [])
         #expect(attempts.map { refused.contains($0, for: []) } == [true, false, false, false])
-        #expect(!refused.contains(attempts[0], for: [.nobody]))
+        #expect(!refused.contains(attempts[0], for: [.dummy]))
         for attempt in attempts { refused.insert(attempt, for: []) }
         #expect(attempts.map { refused.contains($0, for: []) } == [false, false, true, true])
     }

@@ -34,7 +34,7 @@ struct TopicServiceTests {
         let service = Service()
         let configuration = BrokerConfiguration.test {
             $0.access.service = service
-            $0.access.decisionTimeoutSeconds = 1000
+            $0.access.decisionTimeout = .seconds(1000)
         }
         try await TestBroker.run(configuration) { try await body($0, service) }
     }

@@ -154,7 +154,7 @@ struct SessionTimeTests {
     @Test("a connection that sends no CONNECT is closed when the connect timeout expires, and no earlier")
     func connect() throws {
         for offset in Self.offsets {
-            let broker = try VirtualBroker(.test { $0.connectTimeoutSeconds = 1 }, shardCount: 1)
+            let broker = try VirtualBroker(.test { $0.connectTimeout = .seconds(1) }, shardCount: 1)
             broker.pass(.milliseconds(offset))
             let client = try broker.open("silent")
             self.expect(broker, after: .seconds(1), "came at \(offset) ms") { !client.isOpen }

@@ -14,7 +14,7 @@ struct StoredSessionTests {
     ) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
             configure(&$0)
         }
     }

@@ -18,7 +18,7 @@ struct StoredTailTests {
     ) -> BrokerConfiguration {
         .test {
             $0.storage = .custom(storage)
-            $0.systemIntervalSeconds = 0
+            $0.systemInterval = .zero
             $0.queueMemoryBytes = Self.memory
             configure(&$0)
         }

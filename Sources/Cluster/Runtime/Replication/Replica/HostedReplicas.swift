@@ -56,7 +56,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
     private let logger: Logger
     private let executor: (any TaskExecutor)?
     private let factory: StoredReplica.StorageFactory?
-    private let onCorruption: @Sendable (SQLiteStorage.Damage) -> Void
+    private let onCorruption: @Sendable (SQLiteStorage.Corruption) -> Void
     var spaceMonitor: ReplicaSpaceMonitor
     /// This node's own storage is failing, so primaries must not rely on it.
     var isRefusing: Bool = false {
@@ -82,7 +82,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
         executor: (any TaskExecutor)? = nil,
         factory: StoredReplica.StorageFactory? = nil,
         logger: Logger,
-        onCorruption: @escaping @Sendable (SQLiteStorage.Damage) -> Void = { _ in }
+        onCorruption: @escaping @Sendable (SQLiteStorage.Corruption) -> Void = { _ in }
     ) {
         self.onCorruption = onCorruption
         self.loop = loop

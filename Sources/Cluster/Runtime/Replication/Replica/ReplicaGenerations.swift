@@ -131,7 +131,7 @@ struct ReplicaGenerations: Sendable {
     static func find(
         in root: String,
         _ logger: Logger,
-        onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }
+        onCorruption: (SQLiteStorage.Corruption) -> Void = { _ in }
     ) async -> [ReplicaGenerations] {
         var replicas: [StoredReplica] = []
         for folder in Self.names(in: root) {

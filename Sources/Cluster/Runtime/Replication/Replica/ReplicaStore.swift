@@ -49,7 +49,7 @@ final class ReplicaStore: Sendable {
     /// A failure has been logged, and no replica has been completed since.
     private let hasReported = Atomic<Bool>(false)
     private let logger: Logger
-    private let onCorruption: @Sendable (SQLiteStorage.Damage) -> Void
+    private let onCorruption: @Sendable (SQLiteStorage.Corruption) -> Void
 
     /// - Parameter executor: runs the task. With nil, replicas on disk use a `StorageExecutor`, and those in memory the
     ///   default executor.
@@ -57,7 +57,7 @@ final class ReplicaStore: Sendable {
         _ replicas: ReplicaGenerations,
         executor: (any TaskExecutor)? = nil,
         logger: Logger,
-        onCorruption: @escaping @Sendable (SQLiteStorage.Damage) -> Void = { _ in }
+        onCorruption: @escaping @Sendable (SQLiteStorage.Corruption) -> Void = { _ in }
     ) {
         self.onCorruption = onCorruption
         self.primary = replicas.primary
@@ -217,7 +217,7 @@ final class ReplicaStore: Sendable {
         with replicas: inout ReplicaGenerations
     ) async -> ReplicaRefusal? {
         do {
-            if let corruption: SQLiteStorage.Damage = replicas.newest?.corruption {
+            if let corruption: SQLiteStorage.Corruption = replicas.newest?.corruption {
                 throw StorageError.failed(reason: corruption.reason)
             }
             guard let difference = try await replicas.difference(from: page, epoch: epoch) else { return nil }
@@ -243,7 +243,7 @@ final class ReplicaStore: Sendable {
     }
 
     private func onFailure(_ error: any Error, of replicas: inout ReplicaGenerations) async -> ReplicaRefusal {
-        if let corruption: SQLiteStorage.Damage = replicas.newest?.corruption {
+        if let corruption: SQLiteStorage.Corruption = replicas.newest?.corruption {
             self.onCorruption(corruption)
             await replicas.abandonNewest()
             // The disk works otherwise, so the primary can rebuild the replica here at once.

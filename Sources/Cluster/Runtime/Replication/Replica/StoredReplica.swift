@@ -123,9 +123,9 @@ struct StoredReplica: Sendable {
     }
 
     /// Opens a replica that an earlier process has stored; nil if nothing was written to it.
-    init?(in directory: String, onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }) async throws {
+    init?(in directory: String, onCorruption: (SQLiteStorage.Corruption) -> Void = { _ in }) async throws {
         let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
-        if let corruption: SQLiteStorage.Damage = storage.damage { onCorruption(corruption) }
+        if let corruption: SQLiteStorage.Corruption = storage.corruption { onCorruption(corruption) }
         try await self.init(storage: storage, directory: directory)
     }
 
@@ -168,7 +168,7 @@ struct StoredReplica: Sendable {
         guard let directory = self.directory else { return }
         let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
         self.storage = storage
-        if storage.damage != nil { self.markRepaired() }
+        if storage.corruption != nil { self.markRepaired() }
     }
 
     mutating func markRepaired() {
@@ -178,9 +178,9 @@ struct StoredReplica: Sendable {
     }
 
     /// Set if corruption has been found since the storage was opened.
-    var corruption: SQLiteStorage.Damage? {
+    var corruption: SQLiteStorage.Corruption? {
         guard case .corrupt(let reason)? = (self.storage as? SQLiteStorage)?.health else { return nil }
-        return SQLiteStorage.Damage(reason: reason, path: self.directory ?? "", kept: 0)
+        return SQLiteStorage.Corruption(reason: reason, path: self.directory ?? "", recoveredValues: 0)
     }
 
     var needsRepair: Bool { self.corruption != nil }

@@ -17,8 +17,7 @@ final class ChainObserver {
     }
 
     func makeHandler(context: NIOSSLContext) throws -> NIOSSLServerHandler {
-        let factory: any ObservedHandlerFactory = DeprecatedHandlerFactory()
-        return try factory.makeHandler(context: context) { result, certificate in
+        try NIOSSLServerHandler.observed(context: context) { result, certificate in
             guard case .certificateVerified = result else { return .failed }
             guard let reason: String = self.onVerified(certificate) else { return .certificateVerified }
             self.onRefusal(reason)
@@ -55,19 +54,17 @@ extension ChainObserver: Sendable {}
 
 /// Only NIOSSL's deprecated callback exposes the chain that BoringSSL verified; its successor replaces the verification
 /// altogether. Calling it through a protocol avoids the deprecation warning.
-private protocol ObservedHandlerFactory {
-    func makeHandler(
-        context: NIOSSLContext,
-        callback: @escaping NIOSSLVerificationCallback
-    ) throws -> NIOSSLServerHandler
+private protocol ObservableHandler {
+    init(context: NIOSSLContext, verificationCallback: NIOSSLVerificationCallback?) throws
 }
 
-private struct DeprecatedHandlerFactory: ObservedHandlerFactory {
-    @available(*, deprecated)
-    func makeHandler(
+extension NIOSSLServerHandler: ObservableHandler {}
+
+extension ObservableHandler {
+    fileprivate static func observed(
         context: NIOSSLContext,
         callback: @escaping NIOSSLVerificationCallback
-    ) throws -> NIOSSLServerHandler {
-        try NIOSSLServerHandler(context: context, verificationCallback: callback)
+    ) throws -> Self {
+        try Self(context: context, verificationCallback: callback)
     }
 }

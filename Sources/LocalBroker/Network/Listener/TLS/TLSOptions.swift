@@ -46,27 +46,20 @@ extension BrokerConfiguration.Listener {
         /// CPU time.
         public var recordSize: Int = 16_384
 
-        /// An earlier name of `caFile`.
-        @_documentation(visibility: internal)
-        public var authorityFile: String? {
-            get { self.caFile }
-            set { self.caFile = newValue }
-        }
-
         package static let recordSizes: ClosedRange<Int> = 512...16_384
 
         /// Creates TLS options with the given certificate and private key.
         public init(
             certificateFile: String,
             privateKeyFile: String,
-            authorityFile: String? = nil,
+            caFile: String? = nil,
             clientCertificates: ClientCertificates = .none,
             userNameFromCertificate: Bool = false,
             minimumVersion: Version = .v12
         ) {
             self.certificateFile = certificateFile
             self.privateKeyFile = privateKeyFile
-            self.caFile = authorityFile
+            self.caFile = caFile
             self.clientCertificates = clientCertificates
             self.userNameFromCertificate = userNameFromCertificate
             self.minimumVersion = minimumVersion

@@ -29,8 +29,8 @@ final class FuzzWorld {
         configuration.maximumQueuedMessages = 20
         configuration.maximumQueuedBytes = 16 * 1024
         configuration.maximumRetainedMessages = 5
-        configuration.connectTimeoutSeconds = 10
-        configuration.maximumSessionExpiry = 100
+        configuration.connectTimeout = .seconds(10)
+        configuration.maximumSessionExpiryInterval = .seconds(100)
         configuration.topicAliasMaximum = 10
         configuration.outboundTopicAliasMaximum = 2
         configuration.responseInformation = "answers/%c"
@@ -241,7 +241,7 @@ final class FuzzWorld {
     private func end() {
         while !self.clients.isEmpty { self.remove(0) }
         self.settle()
-        self.advance(by: .seconds(Int64(Self.configuration.maximumSessionExpiry) + 70))
+        self.advance(by: .seconds(Int64(Self.configuration.sessionExpiryLimit) + 70))
         self.settle()
         for shard in self.broker.shards {
             if !shard.connections.isEmpty { self.breaks("\(shard.connections.count) connections are left") }

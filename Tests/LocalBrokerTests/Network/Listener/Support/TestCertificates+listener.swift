@@ -11,7 +11,7 @@ extension TestCertificates {
         .init(
             certificateFile: self.certificateFile,
             privateKeyFile: self.keyFile,
-            authorityFile: clientCertificates == .none ? nil : self.caFile,
+            caFile: clientCertificates == .none ? nil : self.caFile,
             clientCertificates: clientCertificates,
             minimumVersion: minimumVersion
         )
