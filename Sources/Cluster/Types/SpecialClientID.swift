@@ -6,14 +6,6 @@ package enum SpecialClientID {
     /// counter.
     package static let assignedPrefixes: ClosedRange<UInt64> = (1 << 63)...UInt64.max
 
-    /// Whether the client ID has the form of those that nodes assign.
-    package static func mayBeAssigned(_ clientID: String) -> Bool {
-        guard let hyphen = clientID.utf8.lastIndex(of: UInt8(ascii: "-")) else { return false }
-        let digits = String(decoding: clientID.utf8[..<hyphen].suffix(13), as: UTF8.self)
-        guard let prefix = UInt64(digits, radix: 36) else { return false }
-        return Self.assignedPrefixes.contains(prefix)
-    }
-
     /// Whether the client ID is that of a bridge's local session.
     package static func isBridge(_ clientID: String) -> Bool { clientID.utf8.starts(with: Self.bridgePrefix.utf8) }
 }

@@ -1,17 +1,17 @@
-"""Clients do not wait for a frozen node that has nothing of theirs."""
+"""Two nodes keep serving clients while a third is frozen."""
 
 import signal
 
 import pytest
 
-from support.dunlin import Client, settle, unique, until
+from support.dunlin import Client, settle, unique
 
 pytestmark = pytest.mark.alone
 
 
-def start_nodes(cluster, *flags):
+def start_nodes(cluster):
     """Three linked nodes that take twenty seconds to declare an unresponsive one dead."""
-    flags = ("--gossip-profile", "wan", *flags)
+    flags = ("--gossip-profile", "wan")
     first = cluster.node(flags=flags)
     nodes = [first] + [cluster.node(join=[first], flags=flags) for _ in range(2)]
     for node in nodes:
@@ -41,19 +41,10 @@ def test_a_retained_message_acknowledged_during_a_freeze_survives_its_node(clust
 
 @pytest.mark.full
 def test_a_session_created_while_a_node_was_frozen_can_be_resumed_on_that_node(cluster):
-    first, second, frozen = start_nodes(cluster, "--log-level", "trace")
+    first, second, frozen = start_nodes(cluster)
     topic, name = unique("frozen"), unique("client")
-
-    def is_bypassed():
-        frozen.process.send_signal(signal.SIGCONT)
-        Client(first).close()
-        start = first.log_length()
-        frozen.pause()
-        Client(first).close()
-        return "Step.grant" in first.log(start)
-
+    frozen.pause()
     try:
-        until(is_bypassed, "the witness grants a bypass")
         with Client(first, name, clean=False, expiry=300) as client:
             client.subscribe(topic, 1)
             settle(client, topic, [second])

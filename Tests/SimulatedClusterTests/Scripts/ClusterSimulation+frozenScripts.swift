@@ -28,8 +28,7 @@ extension ClusterSimulation {
         let clients = [newClient, returning, cleanClient]
         self.freeze(roles.third) {
             for client in clients { self.connect(client, to: roles.primary, closingFirst: true) }
-            self.expectDuringFreeze("all clients are connected") { clients.allSatisfy(\.isOnline) }
-            // The frozen node finds this CONNECT and the claim that bypassed it at the same time.
+            self.wait("all clients are connected") { clients.allSatisfy(\.isOnline) }
             self.move(newClient, to: roles.third)
         }
         self.move(newClient, to: roles.primary)

@@ -34,7 +34,6 @@ package struct ClaimPacer<Claim> {
         /// The number of claims that fills a batch. It is larger in an open round, because peers that are still busy
         /// with the last batch would not respond to another one sooner.
         var batchSize: Int { self.isRoundOpen ? 512 : min(64, max(8, 4 * self.peers)) }
-        /// Unless the cluster is overloaded, this delay and the wait for a bypass add up to less than 250 ms.
         var delayMax: TimeAmount { self.isRoundOpen ? self.burstDuration : min(self.burstDuration, .milliseconds(120)) }
         var burstDuration: TimeAmount { .milliseconds(Int64(min(200, 7 * self.peers))) }
         /// A pause of this length ends a batch, because further clients may be waiting until the clients in the batch

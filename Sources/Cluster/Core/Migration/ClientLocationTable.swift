@@ -6,7 +6,6 @@ import Support
 /// A client should wait only for those unresponsive nodes that may have its session. Every node knows them without
 /// asking: it sees the claim for each connection, and receives the list of a peer's sessions when they link. The table
 /// is only a hint, because its capacity is limited and a session may have ended since its node's last `ClientCensus`.
-/// `BypassCore` decides when it is complete enough to replace a peer's response.
 package struct ClientLocationTable: Sendable {
     package struct Holders: Hashable, Sendable {
         /// Where the client connected last.
@@ -41,8 +40,6 @@ package struct ClientLocationTable: Sendable {
     /// The index of the node that was noted last. Claims arrive in batches, so consecutive entries usually name the
     /// same node.
     private var lastNumber: UInt16 = 0
-    /// Entries were dropped for lack of room, so a client without one may have a session at any node.
-    private(set) var hasEvicted: Bool = false
 
     init(countMin: Int = Self.countMin) {
         self.countMin = countMin
@@ -110,7 +107,6 @@ package struct ClientLocationTable: Sendable {
 
     private mutating func put(_ entry: Entry, _ key: UInt64) {
         if self.recent.count >= self.countMin, self.recent[key] == nil {
-            if !self.older.isEmpty { self.hasEvicted = true }
             self.older = self.recent
             self.recent = [:]
         }
@@ -124,10 +120,7 @@ package struct ClientLocationTable: Sendable {
         if self.lastNumber != 0, self.names[Int(self.lastNumber)] == node { return self.lastNumber }
         if let number = self.numbers[node] { return number }
         // Node names change over time. When the numbers are used up, start again with an empty table.
-        if self.names.count > Int(UInt16.max) {
-            self = ClientLocationTable(countMin: self.countMin)
-            self.hasEvicted = true
-        }
+        if self.names.count > Int(UInt16.max) { self = ClientLocationTable(countMin: self.countMin) }
         let number = UInt16(self.names.count)
         self.names.append(node)
         self.notes.append(0)

@@ -5,8 +5,7 @@ extension MigrationCore {
     /// Whether the response to a claim for this client depends only on the broker.
     func isUninvolved(with clientID: String) -> Bool {
         self.offers == nil && !self.handedOff.contains(clientID) && !self.claims.contains(client: clientID)
-            && !self.outgoing.contains(client: clientID) && !self.late.hasBypass(for: clientID)
-            && !self.laggingPeerTracker.hasMigration(of: clientID)
+            && !self.outgoing.contains(client: clientID) && !self.laggingPeerTracker.hasMigration(of: clientID)
     }
 
     /// Handles a claim for which the broker has no session, in place of `onMessage` and `onFenced`. The caller sends
@@ -24,7 +23,7 @@ extension MigrationCore {
 
     /// Handles the response `none` from one peer to each of these claims.
     package mutating func onNoSessions(_ numbers: [UInt64], from peer: String, now: NIODeadline) -> [Action] {
-        self.onHeard(peer)
+        self.peers.onResponse(from: peer)
         let node: NodeID = self.peers.presumedID(of: peer)
         var actions: [Action] = []
         var response: EarlyResponse = EarlyResponse(

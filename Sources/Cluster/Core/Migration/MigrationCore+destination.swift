@@ -94,7 +94,7 @@ extension MigrationCore {
         from peer: String,
         now: NIODeadline
     ) -> [Action] {
-        self.onHeard(peer)
+        self.peers.onResponse(from: peer)
         self.noteResponse(number, of: peer)
         self.late.onResponse(to: number, from: peer)
         if self.awaitsPagedSession(number, from: peer) {
@@ -149,7 +149,7 @@ extension MigrationCore {
         from peer: String,
         now: NIODeadline
     ) -> [Action] {
-        self.onHeard(peer)
+        self.peers.onResponse(from: peer)
         guard self.acceptsSubscriptions(number, from: peer) else {
             return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
         }
@@ -292,7 +292,7 @@ extension MigrationCore {
     }
 
     private mutating func finishIfArrived(_ number: UInt64, now: NIODeadline) -> [Action] {
-        guard var claim = self.claims[number], claim.hasAllResponses || self.canBypass(claim),
+        guard var claim = self.claims[number], claim.hasAllResponses,
             claim.incoming.values.allSatisfy(\.isDone)
         else {
             return []

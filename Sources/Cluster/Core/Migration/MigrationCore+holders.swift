@@ -26,12 +26,6 @@ extension MigrationCore {
         return deadlines
     }
 
-    /// The peer has responded to some claim.
-    mutating func onHeard(_ peer: String) {
-        self.peers.onResponse(from: peer)
-        self.bypass.onHeard(peer)
-    }
-
     /// A peer has the session. Unless the client has connected elsewhere since, no other node can have it, so the claim
     /// stops waiting for unresponsive nodes.
     mutating func onFound(_ number: UInt64, epoch: UInt64, at peer: String) {

@@ -46,7 +46,6 @@ extension MigrationCore {
     /// messages unless the peer is declared dead.
     package mutating func onLinkDown(_ peer: String, now: NIODeadline) {
         self.peers.onLinkDown(peer, now: now)
-        self.bypass.onLinkDown(peer)
         self.onLaggingPeerLinkDown(peer)
     }
 
@@ -67,8 +66,6 @@ extension MigrationCore {
             now: now
         )
         self.onLaggingPeerLinkDown(peer)
-        self.bypass.onHeard(peer)
-        self.bypass.onPeerAbsent(peer)
         self.offers?.onPeerAbsent(peer)
         let keepsSessions: Bool = hasReplicas || isStopping || self.promotedReplicas.values.contains(peer)
         self.expectPromotedReplica(of: peer, now: now)

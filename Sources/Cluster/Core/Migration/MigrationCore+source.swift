@@ -18,9 +18,6 @@ extension MigrationCore {
             self.claims[own.number]?.held.append((peer, claim))
             return []
         }
-        if let epoch = self.bypassingEpoch(superseding: claim, from: peer) {
-            return [.send(.response(claim: claim.number, .refused, epoch: epoch), to: peer)]
-        }
         // Refuse the older claim if this node is fetching the peer's session, or the two nodes would wait for each
         // other. This applies even if the peer's claim is for a connecting client, because the peer defers this node's
         // transfer until that claim ends.

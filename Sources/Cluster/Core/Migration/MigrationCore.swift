@@ -38,8 +38,7 @@ package import NIOCore
 ///
 /// Failures:
 /// - A peer does not respond. The claim waits briefly, or longer if the peer may have the session
-///   (`MigrationCore+holders.swift`). `BypassCore` shortens the wait. A session that turns up later is merged with the
-///   client's new one.
+///   (`MigrationCore+holders.swift`). A session that turns up later is merged with the client's new one.
 /// - A third node cannot send its marker. The migration continues without it (`LaggingPeerTracker`).
 /// - The destination cancels, stalls or is declared dead. The source has kept the session and its incoming messages
 ///   until `taken`, so it resumes the session. If a destination with replicas dies after `state`, the source first
@@ -58,8 +57,6 @@ package struct MigrationCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long the destination waits for a peer's response, unless that peer may have the session.
         package var responseTimeout = TimeAmount.seconds(1)
-        /// The interval between calls of `onResponseCheck`.
-        package var responseCheckInterval: TimeAmount = .milliseconds(30)
         /// How long the destination waits for an unresponsive peer that may have the session. The wait counts from when
         /// the peer became unresponsive, and ends when it is declared dead.
         package var holderTimeout = TimeAmount.seconds(11)
@@ -189,7 +186,6 @@ package struct MigrationCore: Sendable {
         /// Until this deadline the claim waits for all of `awaited`, and afterwards only for `holders`.
         var deadline: NIODeadline
         var isOverdue = false
-        var requiresAllResponses: Bool = false
         /// The nodes that may have the session, and until when the claim waits for each.
         var holders: [String: NIODeadline] = [:]
         /// The source offered the session, so no other node was asked. The others must be told where the session is.
@@ -215,7 +211,6 @@ package struct MigrationCore: Sendable {
     package let settings: Settings
     var peers: MigrationPeers
     package internal(set) var directory = ClientLocationTable()
-    package var bypass: BypassCore
     package internal(set) var claims = ClaimTable()
     package internal(set) var late = LateClaims()
     private(set) var lastNumber: UInt64
@@ -250,7 +245,6 @@ package struct MigrationCore: Sendable {
         self.puller = PagePuller(settings.paging)
         self.lastNumber = epoch << 16
         self.lastCensus = epoch << 16
-        self.bypass = BypassCore(epoch: epoch)
     }
 
     /// The number of migrations to and from this node.
@@ -323,8 +317,8 @@ package struct MigrationCore: Sendable {
         case .migrated(let sessions):
             // A session that is already migrating to another node will be merged with the sender's.
             return sessions.filter { !self.outgoing.contains(client: $0.clientID) }.map { .discard($0) }
-        case .bypass(let content):
-            return self.onBypassMessage(content, from: peer, now: now)
+        case .bypass:
+            return []
         case .census(let census):
             self.directory.prune(peer, by: census)
             return []

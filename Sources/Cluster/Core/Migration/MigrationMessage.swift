@@ -136,8 +136,8 @@ package enum MigrationMessage: Hashable, Sendable {
     case flush(UInt64)
     /// The response to `flush`, with the number of the request.
     case flushed(UInt64)
-    /// Lets claims finish without the response of an unresponsive peer.
-    case bypass(BypassMessage)
+    /// Release 0.7.0 asks whether it may finish claims without this node's response. Ignoring it means no.
+    case bypass
     /// The response to the last part of a `residual`. The source redirects the messages unless they are stored.
     case residualStored(claim: UInt64, laggingPeer: NodeID, isStored: Bool)
     /// The sender has sessions only for these clients.
@@ -307,10 +307,10 @@ extension MigrationMessage {
         case .noReplica(let primary):
             body.write(Kind.noReplica.rawValue, 0)
             body.writeNode(primary)
-        case .bypass(let content):
-            body.write(Kind.bypass.rawValue, content.number)
-            body.writeInteger(content.step.rawValue)
-            body.writeText(content.node)
+        case .bypass:
+            body.write(Kind.bypass.rawValue, 0)
+            body.writeInteger(UInt8(0))
+            body.writeText("")
         case .census(let census):
             body.write(Kind.census.rawValue, census.seed)
             body.writeBytes(census.bits)
@@ -456,10 +456,8 @@ extension MigrationMessage {
         case .replicaNodes:
             return .replicaNodes(try reader.nodes())
         case .bypass:
-            guard let step = BypassMessage.Step(rawValue: try reader.integer()) else {
-                throw LinkError(.malformed, "unknown step of a bypass")
-            }
-            return .bypass(BypassMessage(step, claim, node: try reader.text()))
+            _ = try (reader.integer(as: UInt8.self), reader.text())
+            return .bypass
         case .heldReplicas:
             return .heldReplicas(try reader.nodes())
         case .ended:

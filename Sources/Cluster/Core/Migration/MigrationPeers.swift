@@ -74,10 +74,6 @@ struct MigrationPeers: Sendable {
     /// Whether gossip considers the peer alive, or there is a link to it.
     func isMember(_ name: String) -> Bool { self.records[name].map { $0.isAlive || $0.link == .up } ?? false }
 
-    func hasLiveMember(outside names: Set<String>) -> Bool {
-        self.records.contains { $0.value.isAlive && !names.contains($0.key) }
-    }
-
     mutating func onJoined(_ node: NodeID) {
         self.update(node.name) { ($0.epoch, $0.isAlive, $0.failedAt) = (node.epoch, true, nil) }
     }

@@ -15,7 +15,6 @@ final class ClaimBatcher {
     private var isCollecting: Bool = false
     private var lastNumber: UInt64 = 0
     private var isTimerArmed: Bool = false
-    private var isResponseCheckScheduled: Bool = false
 
     init(_ shell: MigrationShell) {
         self.shell = shell
@@ -58,7 +57,6 @@ final class ClaimBatcher {
     /// Carries out the actions with which the core has started a claim.
     func onStarted(_ number: UInt64, _ actions: [MigrationCore.Action]) {
         self.lastNumber = number
-        self.scheduleResponseCheck()
         if self.isCollecting {
             if self.batch.add(actions) { return }
             self.flush()
@@ -83,23 +81,6 @@ final class ClaimBatcher {
             guard let self else { return }
             self.isTimerArmed = false
             self.startDue(now: self.shell.loop.now)
-        }
-    }
-
-    /// Schedules the next call of `onResponseCheck`. The shell's timer is too coarse for these checks, and its rounds
-    /// are too costly to run more often.
-    private func scheduleResponseCheck() {
-        let shell: MigrationShell = self.shell
-        guard !self.isResponseCheckScheduled, shell.hub.peers.count > 1,
-            shell.core.needsResponseCheck
-        else { return }
-        self.isResponseCheckScheduled = true
-        shell.loop.assumeIsolated().scheduleTask(in: shell.core.settings.responseCheckInterval) { [weak self] in
-            guard let self else { return }
-            self.isResponseCheckScheduled = false
-            let actions: [MigrationCore.Action] = self.shell.core.onResponseCheck()
-            if !actions.isEmpty { self.shell.carryOut(actions) }
-            self.scheduleResponseCheck()
         }
     }
 

@@ -98,7 +98,6 @@ extension MigrationShell {
                 )
             }
         self.claims[number] = claim
-        if self.broker.hasRecentWill(of: claim.clientID) { self.core.requireAllResponses(to: number) }
         if let source = pending.source { self.queue.onStarted(number, source: source, now: self.loop.now) }
         if pending.isTransfer { self.carryOut(actions) } else { self.batcher.onStarted(number, actions) }
     }

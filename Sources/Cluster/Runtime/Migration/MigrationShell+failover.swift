@@ -38,9 +38,6 @@ extension MigrationShell {
         case .replicaNodes(let nodes): self.failover.promotions?.onReplicaNodes(nodes, of: peer)
         case .noReplica(let primary): self.failover.promotions?.onNoReplica(of: primary, at: peer)
         case .failoverRecords(let failoverRecords): self.failover.onFailoverRecords(failoverRecords, from: peer)
-        // Ignore the grant during a failover. The unresponsive peer may hold the replica of a node whose sessions are
-        // not in the client location table.
-        case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
         case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
         case .barrierPassed(let number, let wasLaggingPeer):
             (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasLagging: wasLaggingPeer, at: peer)

@@ -15,16 +15,8 @@ import Support
 /// The claims for merges and for adoptions are both transfers. No client has connected, so they neither trigger a
 /// promotion nor release a postponed will.
 extension MigrationShell {
-    /// The link to a peer other than a promoted replica is up.
-    func onMemberLinked(_ peer: String) {
-        self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
-        guard self.failover.replacedPrimary == nil else { return }
-        self.carryOut(self.core.bypass.onLinkUp(peer))
-    }
-
     func listSessions(_ peer: String) {
         self.endedSessions.notify(peer)
-        self.core.bypass.onListBegun(for: peer)
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // The future fails only if the event loops have shut down, and then there are no links.
         self.broker.heldSessions().whenSuccess { sessions in
@@ -32,7 +24,6 @@ extension MigrationShell {
             for message in MigrationMessage.owned(all: sessions.filter { $0.epoch > 0 }) {
                 bound.value.hub.send(control: message.encode(), to: peer)
             }
-            bound.value.carryOut(bound.value.core.bypass.onListSent(to: peer))
         }
     }
 

@@ -139,7 +139,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         guard isUp else { return self.core.onLinkDown(peer, now: self.loop.now) }
         guard self.failover.isPromotedReplica(peer) else {
             self.failover.promotions?.onLinkUp(peer)
-            return self.onMemberLinked(peer)
+            return self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
         }
         // A promoted replica waits for the `failoverRecords` message, so that message must follow the list of the
         // replica's sessions that have migrated here.

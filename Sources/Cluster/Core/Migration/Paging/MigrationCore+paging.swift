@@ -18,7 +18,7 @@ extension MigrationCore {
     ) -> [Action] {
         switch message {
         case .head(let epoch, let isLast, let part):
-            self.onHeard(peer)
+            self.peers.onResponse(from: peer)
             return [Action.observe(epoch: epoch)]
                 + self.onHead(number, epoch: epoch, part, isLast: isLast, from: peer, now: now)
         case .pull(let bytes, let safeThrough):
@@ -31,14 +31,14 @@ extension MigrationCore {
         case .page(let through, let isLast, let isCaughtUp, let part):
             // The source may have sent the page before it received this node's cancellation.
             guard self.claims[number]?.paging.source == peer else { return [] }
-            self.onHeard(peer)
+            self.peers.onResponse(from: peer)
             guard self.puller.onPart(number, part, now: now) else {
                 return self.failPaging(number, peer, .outOfSequence, now: now)
             }
             guard isLast, let page = self.puller.takePage(number, isCaughtUp: isCaughtUp, now: now) else { return [] }
             return [.paging(.store(number, source: peer, page: page, through: through))]
         case .progress:
-            self.onHeard(peer)
+            self.peers.onResponse(from: peer)
             return self.onProgress(number, from: peer, now: now)
         case .keepAlive:
             return self.onKeepAlive(ClaimKey(destination: peer, number: number), now: now)
