@@ -202,45 +202,29 @@ def publish_levels(publisher, topic, levels):
     return payloads
 
 
-def test_qos_0_does_not_overtake_qos_1_messages_that_wait_for_a_slow_link(pair):
-    topic = unique("plant/room")
-    with subscribed_on_slow_link(pair, topic, 1_000_000) as (room, publisher):
-        payloads = publish_levels(publisher, topic, [1] * 50 + [0, 0, 1] * 30 + [0] * 20)
-        assert [int(room.packet()[1][-1000:]) for _ in payloads] == list(range(len(payloads)))
-
-
-def test_replies_overtake_qos_0_messages_that_wait_behind_qos_1(pair):
+def test_a_qos_0_command_does_not_wait_behind_a_backlog(pair):
     topic = unique("plant/room")
     with subscribed_on_slow_link(pair, topic, 200_000) as (room, publisher):
-        publish_levels(publisher, topic, [1] * 20 + [0] * 300)
-        publisher.send(wire.packet(PINGREQ))
-        while publisher.packet()[0] == PUBACK:
-            pass
-        device = SlowDevice(room)
-        while len(device.payloads) < 20:
-            device.receive()
-        assert device.ping() < 3 * 200_000 / 8, "more than 3 s of traffic preceded PINGRESP"
+        publish_levels(publisher, topic, [1] * 500 + [0])
+        earlier = 0
+        while room.packet()[0] != PUBLISH:
+            earlier += 1
+        assert earlier < 250
 
 
-def test_qos_0_messages_behind_qos_1_arrive_in_order_even_if_they_exceed_a_mebibyte(pair):
+def test_alarms_do_not_starve_behind_qos_0_messages_that_overload_a_slow_link(pair):
     topic = unique("plant/room")
-    with subscribed_on_slow_link(pair, topic, 20_000_000) as (room, publisher):
-        payloads = publish_levels(publisher, topic, [1] * 500 + [0] * 1500)
-        packets = [room.packet() for _ in payloads]
-        assert [int(body[-1000:]) for kind, body in packets if kind == PUBLISH] == list(range(500, 2000))
-
-
-def test_qos_0_overtakes_qos_1_only_beyond_the_receive_maximum_of_a_client_that_does_not_acknowledge(pair):
-    topic = unique("plant/room")
-    with pair.open() as room, pair.connect(unique("publisher")) as publisher:
-        log_in(room, unique("room"), True, 5, b"\x21" + wire.u16(30))
-        room.send(wire.subscribe(topic, options=1))
-        assert room.packet()[0] == SUBACK
-        with pair.network.throttled(pair.client_host, 1_000_000):
-            publish_levels(publisher, topic, [1] * 50 + [0] * 20)
-            assert [int(room.packet()[1][-1000:]) for _ in range(50)] == [*range(30), *range(50, 70)]
-            publisher.send(wire.publish(topic, b"later", version=4))
-            assert room.packet()[1].endswith(b"later")
+    levels = ([0] * 19 + [1]) * 20 + [0] * 400
+    with subscribed_on_slow_link(pair, topic, 1_000_000) as (room, publisher):
+        publish_levels(publisher, topic, levels)
+        alarms, count = [], 0
+        while len(alarms) < 20:
+            kind, body = room.packet()
+            count += 1
+            if kind != PUBLISH:
+                alarms.append(int(body[-1000:]))
+        assert alarms == list(range(19, 400, 20))
+        assert count < len(levels)
 
 
 def test_a_consumer_that_acknowledges_in_batches_gets_its_whole_window(pair):

@@ -15,15 +15,8 @@ extension Connection {
         self.append { $0.writeBytes(bytes) }
     }
 
-    /// Sends a QoS 0 message after those that the link gate holds, or drops it if the client does not keep up.
-    @inline(__always)
+    /// Sends a QoS 0 message, or drops it if the client does not keep up.
     func send(_ message: MessageView, retain: Bool, subscriptionIdentifier: UInt32) {
-        if self.linkGate != nil { self.openLinkGate() }
-        self.sendNow(message, retain: retain, subscriptionIdentifier: subscriptionIdentifier)
-    }
-
-    /// Like `send`, for a message that no held message precedes.
-    func sendNow(_ message: MessageView, retain: Bool, subscriptionIdentifier: UInt32) {
         let expiry = message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
         if expiry == 0 {
             self.shard.statistics.droppedExpired += 1
@@ -119,7 +112,7 @@ extension Connection {
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
             && message.expiry == 0 && !self.topics.changesOutgoing && self.acceptsMessages
-            && self.authorization.queueFilter == nil && self.linkGate == nil
+            && self.authorization.queueFilter == nil
             && !session.state.hasLedger && session.state.queue.canSendAtOnce(window: session.window)
             && header.encodedLength(of: message) <= self.maximumPacketSize && self.linkHasRoom(for: session)
     }
@@ -171,13 +164,11 @@ extension Connection {
         if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
         if self.isBridgeLink { session.state.queue.updateGaps() }
         while session.state.queue.canSend(window: session.window), self.acceptsNextMessage(of: session) {
-            if self.linkGate != nil, self.sendDueMessage(of: session) { continue }
             session.state.queue.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
             if self.isBridgeLink { session.state.queue.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
         if !self.withheldJobs.isEmpty { self.unblockQueue(of: session) }
-        if self.linkGate != nil { self.drainLinkGate(of: session) }
         if self.authorization.queueFilter != nil, !session.state.queue.hasUnsent { self.authorization.onQueueDrained() }
         if session.state.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
         self.shard.storeChanges(of: session)

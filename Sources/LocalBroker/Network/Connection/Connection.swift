@@ -47,8 +47,6 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var core = ConnectionCore()
     @exclusivity(unchecked) var progress: ReceiverProgress
     @exclusivity(unchecked) var pacer: SendPacer
-    /// Nil unless messages wait for a slow link.
-    @exclusivity(unchecked) var linkGate: LinkGate?
     @exclusivity(unchecked) var topics: ClientTopics
 
     // All other fields.
@@ -414,7 +412,6 @@ final class Connection: ChannelInboundHandler {
     func disconnect(_ notice: DisconnectNotice) {
         guard self.isOpen else { return }
         self.ending = .ended(notice.reason)
-        self.openLinkGate()
         if self.version == .v5, self.core.phase == .connected {
             _ = notice.forms.contains { form in self.appendIfAccepted { self.encode(.disconnect(form), into: &$0) } }
         }
@@ -464,7 +461,6 @@ final class Connection: ChannelInboundHandler {
         self.delayed = nil
         self.retainedGate = nil
         self.willGate = nil
-        self.linkGate = nil
         if let session = self.session { self.shard.wills.onClosing(self, of: session) }
         let will = self.will.take()
         guard let session = self.session.take() else { return }

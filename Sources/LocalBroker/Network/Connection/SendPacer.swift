@@ -16,7 +16,6 @@ import NIOCore
 /// asking, so they must not use it up, or they could starve QoS 1 and 2. Instead, all delivered bytes free the window,
 /// and paced messages wait only if they alone exceed the link's speed. While they do wait, delivered bytes count half.
 /// A backlog thus gets at least half of the link, and replies stay prompt unless QoS 0 needs more than the other half.
-/// Once a new message has to wait, `LinkGate` makes later QoS 0 messages wait for it, and paces them too.
 struct SendPacer {
     struct LinkState {
         /// The written bytes that the client's TCP stack has not acknowledged.

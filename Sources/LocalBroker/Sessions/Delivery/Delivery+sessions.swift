@@ -86,10 +86,7 @@ extension Delivery {
         }
         if message.id.isReconciled, receiver.share == 0, !self.shard.admitDowngraded(message, for: session) { return }
         let identifier = receiver.subscriptionIdentifier
-        if connection.linkGate != nil, connection.holdForLink(message, retain: retain, identifier: identifier, session)
-        {
-            // `pump` sends the message later.
-        } else if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing,
+        if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing,
             message.bodyCount < SharedPayload.bytesMin
         {
             if session.followsReplay { connection.noteSendingForReplay(message.id, retain: false) }
@@ -97,7 +94,7 @@ extension Delivery {
                 connection.send(encoded: $0, of: message)
             }
         } else {
-            connection.sendNow(message, retain: retain, subscriptionIdentifier: identifier)
+            connection.send(message, retain: retain, subscriptionIdentifier: identifier)
         }
         let bytesMax: Int = self.shard.limits.queuedBytesMax
         if connection.progress.update(unsentBytes: connection.backlog, limit: bytesMax, now: self.shard.now) {
@@ -240,14 +237,10 @@ extension Delivery {
             }
         }
         guard let connection = session.connection else { return }
-        connection.linkGate?.onQueued()
         connection.pump()
         guard !session.isBridge else { return }
         if message.id.isWill { connection.closeWillGate(of: session) }
-        if session.state.queue.waitingCount > 0 {
-            self.noteStuck()
-            connection.closeLinkGate(of: session)
-        }
+        if session.state.queue.waitingCount > 0 { self.noteStuck() }
         self.applyBackpressure(for: session, connection, after: message, &context)
     }
 
