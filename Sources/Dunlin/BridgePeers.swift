@@ -55,9 +55,7 @@ struct BridgePeers: BridgeCluster {
     static func reports(in outcome: PeerResult<Request>.Outcome) -> [String: PlacementReport]? {
         switch outcome {
         case .response(let body): body.bridges
-        // Releases without bridges return an error instead of a body.
-        case .refused: [:]
-        case .unreadable, .unresponsive, .unlinked: nil
+        case .refused, .unreadable, .unresponsive, .unlinked: nil
         }
     }
 }

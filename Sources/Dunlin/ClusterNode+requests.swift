@@ -91,9 +91,6 @@ extension ClusterNode {
         }
         router.add(BridgesRequest.self) { _ in BridgesRequest.Response(items: await status.bridges()) }
         router.add(BridgeListRequest.self) { _ in await BridgeSurvey.take(from: status).list }
-        router.add(DeadMembers.self) { _ in
-            DeadMembers.Response(await AbsentMembers(gossip: status.gossip, cluster: status.cluster))
-        }
         router.add(AccessFilesRequest.self) { _ in broker.accessFileReport() }
         let monitor: AlertMonitor = self.alertMonitor
         let check: (@Sendable () async throws -> CheckRequest.Response)? = self.consistencyCheck

@@ -144,17 +144,6 @@ struct EmbeddedBridgeTests {
         }
     }
 
-    @Test("a peer whose release is too old for bridges is treated as running no bridges, not as unresponsive")
-    func oldRelease() async {
-        let line = await ControlRouter(release: "old").respond(
-            Array(#"{"version":1,"command":"bridge-placement"}"#.utf8)
-        )
-        let refusal = PeerResponse(name: "old", outcome: .response(ByteBuffer(bytes: line)))
-        #expect(BridgePeers.reports(in: PeerResult<BridgePeers.Request>(refusal).outcome) == [:])
-        #expect(BridgePeers.reports(in: .unresponsive) == nil)
-        #expect(BridgePeers.reports(in: .unreadable) == nil)
-    }
-
     @Test("a bridge's default queue size is a share of the disk, or 64 MiB without a data directory")
     func queueSize() {
         var node = ClusterNodeConfiguration.test("a")

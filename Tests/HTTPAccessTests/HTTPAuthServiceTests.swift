@@ -101,7 +101,7 @@ struct HTTPAuthServiceTests {
     func escaping() throws {
         var request = AuthenticationRequest(clientID: "+&a=%", userName: "\"\\\n", password: [0])
         request.remoteAddress = try SocketAddress(ipAddress: "::ffff:10.0.0.1", port: 1)
-        let json = #"{"username":"\"\\\u000a","password":"\u0000","clientid":"+&a=%","peerhost":"10.0.0.1"}"#
+        let json = #"{"username":"\"\\\n","password":"\u0000","clientid":"+&a=%","peerhost":"10.0.0.1"}"#
         #expect(HTTPAuthFormat.emqx.loginBody(request) == json)
         request.password = [0xFF]
         #expect(HTTPAuthFormat.emqx.loginBody(request) == nil)

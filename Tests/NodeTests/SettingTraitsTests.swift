@@ -22,7 +22,6 @@ struct SettingTraitsTests {
         let catalogue = try SettingCatalogue.standard.get()
         let declared = catalogue.traits.reloadable + catalogue.traits.sameOnAllNodes
         #expect(declared.filter { catalogue[$0] == nil }.isEmpty)
-        #expect(Set(SettingsComparison.reportOrder).subtracting(catalogue.traits.sameOnAllNodes).isEmpty)
     }
 
     @Test("a reload ignores the addition, change or removal of a setting that requires a restart")

@@ -18,8 +18,6 @@ final class ReplayConfirmer: Sendable {
         /// The number of messages that had been sent to the peer at its last confirmation.
         var sentCount: UInt64?
         var isPending: Bool = false
-        /// False for release 0.6.0, for which the link's acknowledgements have to do.
-        var isSupported: Bool = true
     }
 
     private static let interval: Duration = .milliseconds(ReplayTicket.overlapMilliseconds)
@@ -53,7 +51,7 @@ final class ReplayConfirmer: Sendable {
     /// Marks the request as pending, or records at once that the peer has nothing to deliver.
     private func needsRequest(_ process: Process, sentCount: UInt64, now: UInt64) -> Bool {
         var peer = self.peers.withLock { $0[process] } ?? Peer()
-        guard peer.isSupported, !peer.isPending else { return false }
+        guard !peer.isPending else { return false }
         if peer.sentCount == sentCount {
             self.replay.withTickets { $0.confirmations[process] = now }
         } else {
@@ -66,14 +64,10 @@ final class ReplayConfirmer: Sendable {
 
     private func request(from process: Process, sentCount: UInt64, startTime: UInt64) async {
         var peer = Peer()
-        do {
-            _ = try await self.node.send(ReplayConfirmation(), ofPeer: process.name, within: Self.timeout)
+        // After a failure, the next round repeats the request.
+        if (try? await self.node.send(ReplayConfirmation(), ofPeer: process.name, within: Self.timeout)) != nil {
             self.replay.withTickets { $0.confirmations[process] = startTime }
             peer.sentCount = sentCount
-        } catch {
-            // If the peer knows the request, the next round repeats it.
-            peer.isSupported = !ReplayConfirmation.isUnsupported(error: "\(error)")
-            if !peer.isSupported { self.replay.withTickets { $0.confirmations[process] = nil } }
         }
         self.peers.withLock { $0[process] = peer }
     }

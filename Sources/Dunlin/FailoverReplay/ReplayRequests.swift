@@ -19,8 +19,8 @@ struct ReplayUpdate: ControlRequest {
     var isFirst: Bool
     var changed: [ReplaySubscriber] = []
     var closed: [ReplaySubscriber.Key] = []
-    /// Tickets of any node that have been used. Release 0.6.0 omits and ignores the field.
-    var uses: [ReplayTickets.Key: ReplayTickets.Use]?
+    /// Tickets of any node that have been used.
+    var uses: [ReplayTickets.Key: ReplayTickets.Use] = [:]
 }
 
 /// Asks a peer to respond once its clients have been sent all messages that precede this request on the link.

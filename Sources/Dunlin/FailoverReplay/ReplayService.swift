@@ -105,7 +105,7 @@ final class ReplayService: Sendable {
             let now = self.broker.nowMilliseconds
             let shift = now.lead(over: update.now)
             self.changeTickets { tickets in
-                tickets.note(update.uses ?? [:], now: now)
+                tickets.note(update.uses, now: now)
                 guard tickets.beginUpdate(from: update.process, sentAt: update.now, isFirst: update.isFirst, now: now)
                 else { return }
                 for subscriber in update.changed { tickets.addReported(subscriber, shift: shift, now: now) }
@@ -252,15 +252,13 @@ final class ReplayService: Sendable {
 
     private static func update(for page: Feed.Page, of process: ReplaySubscriber.Process, now: UInt64) -> ReplayUpdate {
         var update = ReplayUpdate(process: process, now: now, isFirst: page.isFirst)
-        var uses: [ReplayTickets.Key: ReplayTickets.Use] = [:]
         for entry in page.changed.values {
             switch entry {
             case .subscriber(let subscriber): update.changed.append(subscriber)
-            case .use(let key, let use): uses[key] = use
+            case .use(let key, let use): update.uses[key] = use
             }
         }
         for case .subscriber(let key) in page.removed { update.closed.append(key) }
-        update.uses = uses
         return update
     }
 
@@ -276,8 +274,7 @@ final class ReplayService: Sendable {
             guard !ReplayUpdate.isUnsupported(error: "\(error)"), mayRepeat,
                 await self.cluster.contacts().peers.contains(where: { $0.name == peer })
             else { return }
-            // Retry after a delay, because a peer on release 0.6.0 refuses updates while it starts and does not
-            // announce when it is ready. The sleep cannot fail, as this task is never cancelled.
+            // The sleep cannot fail, as this task is never cancelled.
             try? await Task.sleep(for: Self.retryTime)
             self.restartFeed(for: peer)
         }

@@ -1,16 +1,14 @@
 extension String {
+    private static let shortEscapes: [Unicode.Scalar: String] = [
+        "\n": "\\n", "\r": "\\r", "\t": "\\t", "\u{8}": "\\b", "\u{c}": "\\f",
+    ]
+
     /// This text as a JSON string literal, in which quotes, backslashes and characters below U+0020 are escaped.
-    ///
-    /// The parameters choose between equivalent escapes, because existing output formats must not change.
-    ///
-    /// - Parameters:
-    ///   - shortEscapes: what to write instead of a `\u` escape, such as `\n` for a line feed.
-    ///   - uppercase: whether the digits of a `\u` escape are in upper case.
-    package func quotedJSON(shortEscapes: [Unicode.Scalar: String] = [:], uppercase: Bool = false) -> String {
+    package var quotedJSON: String {
         var text = "\""
         for scalar in self.unicodeScalars {
             if scalar.value < 0x20 {
-                text += shortEscapes[scalar] ?? scalar.jsonEscape(uppercase: uppercase)
+                text += Self.shortEscapes[scalar] ?? scalar.jsonEscape
             } else {
                 if scalar == "\"" || scalar == "\\" { text += "\\" }
                 text.unicodeScalars.append(scalar)
@@ -26,14 +24,12 @@ extension String {
             if scalar.isVisible || scalar == "\n" {
                 text.unicodeScalars.append(scalar)
             } else {
-                text += scalar.jsonEscape(uppercase: false)
+                text += scalar.jsonEscape
             }
         }
     }
 }
 
 extension Unicode.Scalar {
-    fileprivate func jsonEscape(uppercase: Bool) -> String {
-        self.utf16.map { "\\u" + $0.paddedHex(uppercase: uppercase) }.joined()
-    }
+    fileprivate var jsonEscape: String { self.utf16.map { "\\u" + $0.paddedHex() }.joined() }
 }

@@ -56,9 +56,6 @@ struct ClientsCommand: ParsableCommand {
         var request = ClientsRequest(search: self.search, state: self.state, limit: self.limit, after: self.after)
         if self.unprotected { request.failover = .messages }
         let response = try self.options.send(request, within: .seconds(60))
-        guard request.isHonored(by: response) else {
-            try NodeCommandOptions.fail("this node does not support --unprotected; restart it with this release")
-        }
         try self.options.show(response, text: response.table)
         if !self.options.json, response.items.isEmpty {
             let hint: String =

@@ -20,8 +20,7 @@ struct DrainCommand: ParsableCommand {
     private static let unaskedWaitSecondsMax: Int = 30
 
     func run() throws {
-        // Errors are ignored here, because earlier releases do not report the outcome, and any other error recurs in
-        // the next request.
+        // Errors are ignored here, because they recur in the drain request.
         let node = self.wait == false ? nil : try? NodeFinder(wanted: self.options.node).find()
         let before = try? node?.send(HandoverRequest())
         let response = try self.options.send(DrainRequest())

@@ -3,12 +3,6 @@ import DunlinControl
 import NIOCore
 import Support
 
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
 /// `node forget`: removes a host that will not return.
 struct ForgetCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
@@ -31,7 +25,8 @@ struct ForgetCommand: ParsableCommand {
 
     func run() throws {
         var warning: String = ""
-        if let count: Int = try self.countBacklog(), count > 0 {
+        let count: Int = try self.options.send(BacklogRequest(name: self.name), within: .seconds(30)).messages
+        if count > 0 {
             warning =
                 "Sessions that only \(self.name.escaped) has lose their part of \(counted(count, "queued message")).\n"
             try self.confirmation.require("\(warning)Forget it?")
@@ -42,17 +37,5 @@ struct ForgetCommand: ParsableCommand {
         )
         try self.options.show(response, text: response.text + warning)
         if let failure: String = response.failure { try NodeCommandOptions.fail(failure) }
-    }
-
-    /// - Returns: nil if the node runs a release that cannot count a member's backlog.
-    private func countBacklog() throws -> Int? {
-        signal(SIGPIPE, SIG_IGN)
-        let request = BacklogRequest(name: self.name)
-        do throws(ControlFailure) {
-            return try NodeFinder(wanted: self.options.node).find().send(request, within: .seconds(30)).messages
-        } catch {
-            if BacklogRequest.isUnsupported(error: error.description) { return nil }
-            try NodeCommandOptions.fail("\(error)")
-        }
     }
 }

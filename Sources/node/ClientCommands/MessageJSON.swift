@@ -4,10 +4,6 @@ import Support
 
 /// A message as JSON, with the names that mosquitto gives its parts: `%j` and `%J` of `-F`.
 struct MessageJSON {
-    private static let shortEscapes: [Unicode.Scalar: String] = [
-        "\n": "\\n", "\r": "\\r", "\t": "\\t", "\u{8}": "\\b", "\u{c}": "\\f",
-    ]
-
     /// Whether the payload is itself JSON, and is embedded instead of quoted.
     var isPayloadJSON: Bool
     /// Whether the output is indented over several lines.
@@ -18,11 +14,9 @@ struct MessageJSON {
         var members: [(String, String)] = [
             (
                 "tst",
-                Self.quoted(
-                    "\(time.text("%Y-%m-%dT%H:%M:%S")).\(time.fraction(digits: 6))\(time.text("%z"))"
-                )
+                "\(time.text("%Y-%m-%dT%H:%M:%S")).\(time.fraction(digits: 6))\(time.text("%z"))".quotedJSON
             ),
-            ("topic", Self.quoted(content.topic)),
+            ("topic", content.topic.quotedJSON),
             ("qos", "\(content.qos.rawValue)"),
             ("retain", content.retain ? "1" : "0"),
             ("payloadlen", "\(content.payload.readableBytes)"),
@@ -37,7 +31,7 @@ struct MessageJSON {
 
     private func payload(of message: Message) throws(OutputFormat.Failure) -> String {
         guard message.payload.readableBytes > 0 else { return "null" }
-        guard self.isPayloadJSON else { return Self.quoted(message.text) }
+        guard self.isPayloadJSON else { return message.text.quotedJSON }
         guard JSONSyntax.isValid(Array(buffer: message.payload)) else {
             throw OutputFormat.Failure(description: "the payload on topic \(message.topic) is not valid JSON")
         }
@@ -48,15 +42,15 @@ struct MessageJSON {
     private static func members(of properties: Properties) -> [(String, String)] {
         var members: [(String, String)] = []
         if !properties.userProperties.isEmpty {
-            let pairs = properties.userProperties.map { ($0.name, self.quoted($0.value)) }
+            let pairs = properties.userProperties.map { ($0.name, $0.value.quotedJSON) }
             members.append(("user-properties", self.object(pairs)))
         }
         func add(_ name: String, _ text: String?) {
             if let text { members.append((name, text)) }
         }
-        add("content-type", properties.contentType.map(self.quoted))
-        add("correlation-data", properties.correlationData.map { self.quoted(String(decoding: $0, as: UTF8.self)) })
-        add("response-topic", properties.responseTopic.map(self.quoted))
+        add("content-type", properties.contentType.map(\.quotedJSON))
+        add("correlation-data", properties.correlationData.map { String(decoding: $0, as: UTF8.self).quotedJSON })
+        add("response-topic", properties.responseTopic.map(\.quotedJSON))
         add("payload-format-indicator", properties.payloadFormatIndicator.map { "\($0)" })
         add("message-expiry-interval", properties.messageExpiryInterval.map { "\($0)" })
         add("subscription-identifier", properties.subscriptionIdentifiers.first.map { "\($0)" })
@@ -66,11 +60,7 @@ struct MessageJSON {
     // MARK: Text
 
     private static func object(_ members: [(String, String)]) -> String {
-        "{" + members.map { "\(self.quoted($0.0)):\($0.1)" }.joined(separator: ",") + "}"
-    }
-
-    private static func quoted(_ text: String) -> String {
-        text.quotedJSON(shortEscapes: self.shortEscapes)
+        "{" + members.map { "\($0.0.quotedJSON):\($0.1)" }.joined(separator: ",") + "}"
     }
 
     /// Valid JSON without the blanks between its parts.

@@ -44,6 +44,6 @@ struct JSONLogHandler: LogHandler {
 
     /// Returns a JSON string literal that contains no line breaks or terminal control characters.
     private static func quoted(_ text: String) -> String {
-        text.quotedJSON(shortEscapes: ["\n": "\\n"]).escapedJSON
+        text.quotedJSON.escapedJSON
     }
 }

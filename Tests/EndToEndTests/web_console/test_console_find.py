@@ -162,12 +162,3 @@ def test_the_entered_client_is_named_among_many_stuck_subscribers(node, page):
     visit(page, node, "find", topic="plant/a", client=MARKUP)
     expect(step(page, "Subscribers")).to_contain_text(f"{MARKUP} is connected, but")
     expect(step(page, "Subscribers")).to_contain_text("5 more subscribers")
-
-
-@pytest.mark.full
-@WIDE
-def test_the_find_view_reports_no_problem_for_fields_that_an_older_node_omits(node, page):
-    mock_subscribers(page, items=[subscriber("a", "connected"), subscriber("b", "disconnected")])
-    visit(page, node, "find", topic="plant/a")
-    summary = "2 clients would receive the message, of which 1 is offline."
-    expect(step(page, "Subscribers").locator("p")).to_have_text([summary])

@@ -8,7 +8,7 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         /// The boot epochs of the member and of this node when they last linked.
         package var epoch: UInt64
         package var ownEpoch: UInt64
-        /// The identifier of the member's data directory; nil for a member that runs release 0.4.0.
+        /// The identifier of the member's data directory; nil in a record about a member of release 0.4.0.
         package var directory: UInt64?
         package var hasLeft: Bool = false
         /// The member's last completed failover.

@@ -38,7 +38,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case waitingPublisher = 137
     case verifiedPasswords = 138
     case retiredDirectories = 139
-    // Type 140 is not reused: release 0.5.0 sends it, and this release skips it.
+    // Type 140 is retired.
     case writeRequest = 141
     case membership = 142
 

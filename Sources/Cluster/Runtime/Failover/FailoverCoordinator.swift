@@ -103,10 +103,6 @@ final class FailoverCoordinator {
         let hub: LinkHub = self.hub
         let absent: [AbsentMember] = members.filter { $0.name != hub.configuration.name && hub.peers[$0.name] == nil }
         self.core.learn(absent, isPresumed: isPresumed, now: hub.loop.now)
-        // Release 0.5.0 sends no member register.
-        for member in absent where member.hasLeft && !isPresumed && member.ageSeconds != AbsentMember.unknownAge {
-            self.members.register.onLeft(member.name)
-        }
         for member in absent where member.hasLeft && member.ageSeconds == AbsentMember.unknownAge {
             self.backlogs.onMissedDeparture(of: member.name)
         }

@@ -25,7 +25,7 @@ package struct ReplaySubscriber: Codable, Hashable, Sendable {
     /// IP address and one filter. A persistent session has no aliases.
     var identity: UInt64
     var aliases: [UInt64] = []
-    /// When the connection first subscribed. Release 0.6.0 omits and ignores the field.
+    /// When the connection first subscribed.
     var subscribedAt: UInt64?
     /// Set once the connection has ended because the node stopped or the virtual address moved.
     var ticket: ReplayTicket?

@@ -26,7 +26,7 @@ struct ClientEventMessage {
     }
 
     mutating func add(_ name: String, text: String?) {
-        self.add(name, json: text?.quotedJSON(uppercase: true) ?? "null")
+        self.add(name, json: text?.quotedJSON ?? "null")
     }
 
     mutating func add(_ ending: ConnectionEnding) {

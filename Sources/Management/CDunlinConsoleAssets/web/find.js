@@ -189,7 +189,6 @@ function permissionStep(id, access) {
 
 const isConnected = ({ client }) => client.state === "connected";
 const isStuck = (receiver) => isConnected(receiver) && receiver.delay_seconds >= stuckSeconds;
-/** Older nodes omit `queues`, which proves no loss. */
 const losesMessages = (receiver) => !isConnected(receiver) && receiver.queues === false;
 const about = (id, text) => [clientLink(id), text];
 const aboutQueue = (id, text) => [about(id, text), " ", queueLink(id, texts.showQueue)];

@@ -100,7 +100,6 @@ export function show(main, { name = "", range }, view) {
     fill(addresses, showAddresses(status.node, ownAlerts()));
     linkCard.hidden = !status.links?.peers.length;
     links.update(status.links?.peers ?? []);
-    // A node of an older version has no history, but can still be drained.
     await activity.refresh().catch(activity.showUnavailable);
     // The node can fail between two requests.
     const answer = await ask("drain", { node: name }, view.signal).catch((error) => error);

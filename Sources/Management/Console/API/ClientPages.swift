@@ -51,9 +51,6 @@ struct ClientPages: Sendable {
         return try await pages.page(of: names) { name, limit, after throws(ConsoleProblem) in
             let request: ClientsRequest = self.request(limit: limit, after: after)
             let response: ClientsRequest.Response = try await send(request, name)
-            guard request.isHonored(by: response) else {
-                throw ConsoleProblem(UnavailableNode(name: name, reason: .old))
-            }
             return ItemPage(items: response.items, next: response.next)
         }
     }

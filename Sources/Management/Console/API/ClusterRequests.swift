@@ -8,18 +8,10 @@ import Support
 struct ClusterRequests: Sendable {
     let node: ClusterNode
     let router: ControlRouter
-    private var reportsOldPeers: Bool = false
 
     init(_ node: ClusterNode) {
         self.node = node
         self.router = node.router
-    }
-
-    /// A copy of this value that reports a peer that does not support a request as `old` rather than `failed`.
-    var reportingOldPeers: ClusterRequests {
-        var requests: ClusterRequests = self
-        requests.reportsOldPeers = true
-        return requests
     }
 
     /// The sorted names of this node and its peers. Promoted replicas are left out, because they serve no requests.
@@ -40,7 +32,7 @@ struct ClusterRequests: Sendable {
         guard let result = await self.node.cluster?.send(request, to: name).first else {
             throw ConsoleProblem(.notFound, "There is no node '\(name)' in the cluster.")
         }
-        if let reason = result.failure.map(self.reported), reason != .failed {
+        if let reason = result.failure, reason != .failed {
             throw ConsoleProblem(UnavailableNode(name: name, reason: reason))
         }
         return try Self.body(of: result)
@@ -75,12 +67,7 @@ struct ClusterRequests: Sendable {
     func sendToOthers<Request: ControlRequest>(
         _ request: Request
     ) async -> (responses: [(node: String, body: Request.Response)], missing: [UnavailableNode]) {
-        let (responses, missing) = PeerResult<Request>.split(await self.node.cluster?.send(request) ?? [])
-        return (responses, missing.map { UnavailableNode(name: $0.name, reason: self.reported($0.reason)) })
-    }
-
-    private func reported(_ reason: UnavailableNode.Reason) -> UnavailableNode.Reason {
-        reason == .old && !self.reportsOldPeers ? .failed : reason
+        PeerResult<Request>.split(await self.node.cluster?.send(request) ?? [])
     }
 
     private static func body<Request: ControlRequest>(

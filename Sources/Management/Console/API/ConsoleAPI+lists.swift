@@ -17,7 +17,7 @@ extension ConsoleAPI {
         let now: Double = Date().timeIntervalSince1970
         let end: Int = Int(now) - Int(now) % range.intervalSeconds
         let request: HistoryRequest = HistoryRequest(range, ageSeconds: now - Double(end))
-        var (responses, missing) = try await self.requests.reportingOldPeers.sendToEach(request, names)
+        var (responses, missing) = try await self.requests.sendToEach(request, names)
         if parameters["node"] == nil {
             // A dead member is reported as missing from the totals, even once there is no link to it.
             for member in await self.requests.node.gossip?.members() ?? []
@@ -55,10 +55,7 @@ extension ConsoleAPI {
         let names: [String] = try await self.names(parameters["node"])
         return try await pages.page(of: names) { name, limit, after throws(ConsoleProblem) in
             let request: SubscriptionsRequest = SubscriptionsRequest(search: search, limit: limit, after: after)
-            let response: SubscriptionsRequest.Response = try await self.requests.reportingOldPeers.send(
-                request,
-                of: name
-            )
+            let response: SubscriptionsRequest.Response = try await self.requests.send(request, of: name)
             return ItemPage(items: response.items, next: response.next)
         }
     }

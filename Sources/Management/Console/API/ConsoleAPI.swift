@@ -88,11 +88,7 @@ struct ConsoleAPI: Sendable {
             }
         }
         let request: ClientsRequest = pages.request(limit: pages.limit, sort: sort)
-        var (responses, missing) = try await self.requests.sendToEach(request, names)
-        missing += responses.filter { !request.isHonored(by: $0.body) }.map {
-            UnavailableNode(name: $0.node, reason: .old)
-        }
-        responses.removeAll { !request.isHonored(by: $0.body) }
+        let (responses, missing) = try await self.requests.sendToEach(request, names)
         let items = responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) }
         }
         let sorted = items.sorted { ($1.body.amount(sort), $0.body.id) < ($0.body.amount(sort), $1.body.id) }
@@ -157,7 +153,7 @@ struct ConsoleAPI: Sendable {
             items: responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) }
             },
             denied: responses.flatMap { response in
-                (response.body.denied ?? []).map { NodeItem(node: response.node, body: $0) }
+                response.body.denied.map { NodeItem(node: response.node, body: $0) }
             },
             nodes: missing
         )

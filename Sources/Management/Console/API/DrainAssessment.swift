@@ -27,10 +27,10 @@ struct DrainAssessment: Encodable, Equatable, Sendable {
         self.node = name
         self.clients = status.broker.clientsConnected
         self.offline = status.broker.clientsDisconnected
-        self.servers = others.filter { $0.node.acceptsClients == true }.map(\.node.name)
+        self.servers = others.filter(\.node.acceptsClients).map(\.node.name)
         if self.servers.isEmpty { self.reasons.append("no other node is accepting clients") }
         for other in missing { self.reasons.append("\(other.nodeDisplayName) is not responding") }
-        for other in others where other.node.acceptsClients != true {
+        for other in others where !other.node.acceptsClients {
             self.reasons.append("\(other.node.name) is starting or stopping and does not accept clients")
         }
         for peer in status.links?.peers ?? [] where !missing.contains(peer.name) {

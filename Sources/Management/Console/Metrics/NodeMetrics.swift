@@ -132,7 +132,7 @@ struct NodeMetrics: Sendable {
             Self.counter(
                 "wills_superseded",
                 "Wills dropped because their client had connected again.",
-                broker.willsSuperseded ?? 0
+                broker.willsSuperseded
             ),
             Self.counter(
                 "publishes_dropped",
@@ -144,7 +144,7 @@ struct NodeMetrics: Sendable {
                 "publishes_discarded",
                 "QoS 1 and 2 messages that a session did not get, by reason.",
                 by: "reason",
-                broker.discarded ?? [:]
+                broker.discarded
             ),
             Self.counter(
                 "client_errors",
@@ -326,19 +326,19 @@ struct NodeMetrics: Sendable {
             Self.counter(
                 "replica_under_replicated_messages",
                 "Messages acknowledged while only some of the configured replicas were in sync.",
-                replicas.underReplicated ?? 0
+                replicas.underReplicated
             ),
             Self.counter(
                 "replica_ledger_overflows",
                 "Times that a session's history of acknowledged messages was truncated.",
-                replicas.ledgerOverflows ?? 0
+                replicas.ledgerOverflows
             ),
             Self.counter("replica_alone_seconds", "Time spent without an in-sync replica.", replicas.aloneSeconds),
             Metric(
                 .gauge,
                 "dunlin_replica_unsafe_backlog_messages",
                 "Messages for unreachable nodes' persistent sessions that exist only in this node's memory.",
-                replicas.unsafeBacklog ?? 0
+                replicas.unsafeBacklog
             ),
         ]
     }

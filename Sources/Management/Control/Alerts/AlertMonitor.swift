@@ -133,17 +133,6 @@ package final class AlertMonitor: Sendable {
         var request: AlertsRequest = AlertsRequest()
         request.local = true
         let (responses, missing) = await node.queryPeers(request, within: Self.peerTimeout)
-        var result = AlertsRequest.Response(items: responses.flatMap(\.body.items), nodes: missing)
-        let old: Set<String> = Set(missing.filter { $0.reason == .old }.map(\.name))
-        guard !old.isEmpty else { return result }
-        // An older release computes no alerts, but most of them can be derived from its status.
-        for (name, status) in await node.queryPeers(StatusRequest()).responses where old.contains(name) {
-            var condition = NodeCondition(status: status, time: Self.time)
-            if let corruption: StorageSection.Corruption = status.storage?.corruption {
-                condition.losses.add(corruption, at: nil)
-            }
-            result.items += condition.alerts
-        }
-        return result
+        return AlertsRequest.Response(items: responses.flatMap(\.body.items), nodes: missing)
     }
 }

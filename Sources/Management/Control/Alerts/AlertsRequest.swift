@@ -29,7 +29,7 @@ extension AlertsRequest.Response {
         differences: [CheckRequest.Difference] = []
     ) {
         var items: [Alert] = dead.map(Alert.dead)
-        for node in missing where node.reason != .old && !dead.contains(node.name) {
+        for node in missing where !dead.contains(node.name) {
             items.append(.unresponsive(node.name))
         }
         var skewed: Set<String> = []

@@ -68,7 +68,7 @@ struct NodeCondition: Sendable {
         Void
 
     private func checkAdmission(_ report: Report) {
-        if self.status.node.isRejected == true {
+        if self.status.node.isRejected {
             report(
                 .memberRejected,
                 .critical,
@@ -96,7 +96,7 @@ struct NodeCondition: Sendable {
                 Self.advice(for: seed)
             )
         }
-        if self.status.node.acceptsClients == false {
+        if !self.status.node.acceptsClients {
             report(
                 .notAccepting,
                 .warning,
@@ -226,7 +226,7 @@ struct NodeCondition: Sendable {
             let amount: String = inSync == 0 ? "no in-sync replica" : "only \(inSync) of \(replicas.wanted) replicas"
             report(.noReplica, .warning, "", "The sessions on \(self.name) have \(amount).", advice)
         }
-        if let backlog: Int = replicas.unsafeBacklog, backlog > 0 {
+        if case let backlog = replicas.unsafeBacklog, backlog > 0 {
             report(
                 .noReplica,
                 .warning,

@@ -13,12 +13,8 @@ package struct BridgeSurvey: Sendable {
         self.node = node
         self.reports = [node: items]
         for peer in peers {
-            if let reason = peer.failure, reason != .old {
-                self.missing.append(UnavailableNode(name: peer.node, reason: reason))
-            } else {
-                // A release without bridges has no items.
-                self.reports[peer.node] = peer.body?.items ?? []
-            }
+            if let reason = peer.failure { self.missing.append(UnavailableNode(name: peer.node, reason: reason)) }
+            self.reports[peer.node] = peer.body?.items
         }
     }
 

@@ -52,7 +52,7 @@ package struct CheckRequest: ControlRequest {
         /// The first `differencesMax` differences.
         package var differences: [Difference]
         package var differencesCount: Int
-        /// The active alerts, which do not affect `isEqual`. Earlier releases omit them.
+        /// The active alerts, which do not affect `isEqual`.
         package var alerts: [Alert]?
         /// The settings that differ between nodes. They do not affect `isEqual`, because a setting is changed on one
         /// node at a time.

@@ -16,7 +16,7 @@ package struct HostWarningsRequest: ControlRequest {
 
         /// The data directory is on an unsuitable file system.
         package var warning: String?
-        /// `keepalived.conf` needs a repair. Releases before 0.7.0 omit this field.
+        /// `keepalived.conf` needs a repair.
         package var keepalived: String?
 
         package init(of node: IdentityRequest.Response, hasVirtualAddress: Bool) {

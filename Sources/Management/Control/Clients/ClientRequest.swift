@@ -14,7 +14,7 @@ package struct ClientRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         /// Nil if the node has neither the client nor its session.
         package var client: ClientsRequest.Item?
-        /// Nil if `client` is nil, or if the responding node runs an older release.
+        /// Nil if `client` is nil.
         package var details: Details?
 
         package init(client: ClientsRequest.Item?, details: Details? = nil) {

@@ -29,12 +29,12 @@ package struct ClientsRequest: ControlRequest {
     /// A substring of the client identifier, or a pattern for the whole identifier if it contains `*` or `?`.
     package var search: String?
     /// `user`, `address` and `anyField` work like `search`. They match the user name, the address, and any of
-    /// identifier, user name and address. Earlier releases ignore them.
+    /// identifier, user name and address.
     package var user: String?
     package var address: String?
     package var anyField: String?
     package var failover: FailoverExposure.Cost?
-    /// True for only the clients of stations. Earlier releases ignore it.
+    /// True for only the clients of stations. Release 0.7.0 ignores it.
     var stations: Bool?
     package var state: State?
     /// The maximum number of clients to list.
@@ -62,7 +62,7 @@ package struct ClientsRequest: ControlRequest {
         package var items: [Item]
         /// The `after` value for the next page; nil on the last page.
         package var next: String?
-        /// True if `user`, `address` or `anyField` was applied, and nil otherwise.
+        /// True if `user`, `address` or `anyField` was applied. Release 0.7.0 otherwise discards the response.
         package var searched: Bool?
     }
 
@@ -94,7 +94,7 @@ package struct ClientsRequest: ControlRequest {
         package var queuedMessages: Int
         /// Set only if traffic was requested and the client is connected.
         package var traffic: Traffic?
-        /// The number of subscriptions. Earlier releases omit this field and `persistent`.
+        /// The number of subscriptions.
         package var subscriptions: Int?
         package var persistent: Bool?
         package var failover: FailoverExposure?
@@ -111,12 +111,6 @@ package struct ClientsRequest: ControlRequest {
 }
 
 extension ClientsRequest {
-    /// Whether the node that responded applied all search criteria.
-    package func isHonored(by response: Response) -> Bool {
-        (self.clientSearch == nil || response.searched == true)
-            && (self.failover == nil || response.items.allSatisfy { $0.failover != nil })
-    }
-
     private var clientSearch: ClientSearch? {
         ClientSearch(user: self.user, address: self.address, anyField: self.anyField, cost: self.failover)
     }

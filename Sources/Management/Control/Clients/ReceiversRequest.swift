@@ -24,17 +24,16 @@ package struct ReceiversRequest: ControlRequest {
         package var items: [Item]
         /// Whether there are more receivers than are listed.
         package var more: Bool
-        /// Subscribers whose ACLs keep the message from them. Earlier releases omit this.
-        package var denied: [Item]?
+        /// Subscribers whose ACLs keep the message from them.
+        package var denied: [Item]
     }
 
     package struct Item: Codable, Equatable, Sendable {
         package var client: ClientsRequest.Item
         /// The client's filters that matched.
         package var filters: [String]
-        /// Whether messages are queued while the client is offline. Earlier releases omit this field and
-        /// `delaySeconds`.
-        package var queues: Bool?
+        /// Whether messages are queued while the client is offline.
+        package var queues: Bool
         /// For how long the oldest message has been waiting although the client is connected.
         package var delaySeconds: Int?
 

@@ -107,9 +107,8 @@ package struct SessionsRequest: ControlRequest {
         /// Indices into the request's clients.
         var found: [Int]
         package var authenticatesClients: Bool
-        /// This field and `bridges` are nil in a response from release 0.4.0.
-        package var portsWithoutAuthentication: [Int]?
-        package var bridges: [Bridge]?
+        package var portsWithoutAuthentication: [Int]
+        package var bridges: [Bridge]
     }
 
     var clients: [String]

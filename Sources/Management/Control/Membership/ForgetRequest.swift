@@ -59,7 +59,7 @@ package struct ForgetLocallyRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         package var isKnown: Bool
         package var isLive: Bool
-        /// The number of messages that the outbox holds for the member; nil from earlier releases.
+        /// The number of messages that the outbox holds for the member; nil if it has no queue there.
         var backlog: Int?
     }
 }

@@ -27,20 +27,16 @@ package struct ClusterTraceRequest: ControlRequest {
     package func respond(on status: StatusCollector) async throws -> Response {
         var own = TraceRequest(id: self.id)
         own.afterByNode = self.after
-        // Earlier releases ignore `afterByNode`, and return all the packets that they have recorded.
         let (peers, missing) = await status.queryPeers(own)
         var response = Response(next: self.after ?? [:], warnings: missing.map(\.explanation))
         for (node, part) in peers + [(status.identity.name, try await own.respond(on: status))] {
-            let known: UInt64 = response.next.updateValue(part.next, forKey: node) ?? 0
-            let items: ArraySlice<TraceRequest.Item> = part.items.suffix(
-                Int(clamping: part.next >= known ? part.next - known : .max)
-            )
-            response.items += items.map { item in
+            response.next[node] = part.next
+            response.missed &+= part.missed
+            response.items += part.items.map { item in
                 var item: TraceRequest.Item = item
                 item.node = node
                 return item
             }
-            if items.count == part.items.count { response.missed &+= part.missed }
         }
         // The packets of one node stay in their order.
         response.items = response.items.enumerated().sorted {

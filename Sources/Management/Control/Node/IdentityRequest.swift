@@ -9,7 +9,7 @@ package struct IdentityRequest: ControlRequest {
         package var release: String
         /// Address and port of each active listener, as in the `ready` line.
         package var addresses: [String: String]
-        /// The path of the data directory without symbolic links; nil if there is none, or from earlier releases.
+        /// The path of the data directory without symbolic links; nil if there is none.
         package var data: String?
 
         package init(name: String, release: String, addresses: [String: String], data: String? = nil) {
@@ -23,7 +23,7 @@ package struct IdentityRequest: ControlRequest {
         /// restart. A different node on the same host need not exit, even if both are named after the host.
         package func precedes(name: String, isNameGiven: Bool, data: String?) -> Bool {
             if data != nil, self.data == data { return true }
-            // Earlier releases do not report their data directory. Such a node is probably being upgraded.
+            // A node without a data directory is probably being upgraded to a release that has one by default.
             return self.name == name && (isNameGiven || self.data == nil || self.data == data)
         }
     }

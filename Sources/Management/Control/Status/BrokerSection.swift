@@ -27,14 +27,12 @@ package struct BrokerSection: StatusSection {
     package var publishesSent: UInt64
     package var publishesExpired: UInt64
     package var publishesUnconfirmed: UInt64
-    /// Nil in the status of an earlier release.
-    package var willsSuperseded: UInt64?
+    package var willsSuperseded: UInt64
     package var payloadBytesReceived: UInt64
     package var payloadBytesSent: UInt64
     /// The numbers of dropped messages, by reason.
     package var dropped: [String: UInt64]
-    /// Nil from nodes of older releases.
-    package var discarded: [String: UInt64]?
+    package var discarded: [String: UInt64]
     package var errors: [String: UInt64]
     package var refused: [String: UInt64]
     package var limits: [String: UInt64]
@@ -89,7 +87,7 @@ package struct BrokerSection: StatusSection {
             ("packets", "\(self.packetsReceived) in, \(self.packetsSent) out"),
             ("bytes", "\(StatusText.bytes(self.bytesReceived)) in, \(StatusText.bytes(self.bytesSent)) out"),
             ("dropped", StatusText.counters(self.dropped)),
-            ("discarded", StatusText.counters(self.discarded ?? [:])),
+            ("discarded", StatusText.counters(self.discarded)),
             ("expired", "\(self.publishesExpired)"),
             ("unconfirmed", "\(self.publishesUnconfirmed)"),
             ("errors", StatusText.counters(self.errors)),

@@ -7,12 +7,12 @@ package struct NodeSection: StatusSection {
     package var bootEpoch: UInt64
     /// Address and port of each active listener, as in the `ready` line.
     package var listeners: [String: String]
-    /// Clients can connect. Nil from nodes of older releases.
-    package var acceptsClients: Bool?
+    /// Clients can connect.
+    package var acceptsClients: Bool = true
     /// When each listener's certificate expires, in seconds since the Unix epoch; nil if none has one.
     package var certificateExpiry: [String: Int]?
-    /// A mismatched key or certificate excludes the node from its cluster. Nil from nodes of older releases.
-    package var isRejected: Bool?
+    /// A mismatched key or certificate excludes the node from its cluster.
+    package var isRejected: Bool = false
     /// True while the node still accepts clients but is about to stop or to release the virtual address; otherwise nil.
     package var isLeaving: Bool?
     /// The limit at which new clients are being refused: `memory` or `connections`. Otherwise nil.
@@ -32,7 +32,7 @@ package struct NodeSection: StatusSection {
 
     package var text: String {
         var rows = [("up", StatusText.duration(seconds: self.uptimeSeconds)), ("boot epoch", "\(self.bootEpoch)")]
-        if self.isRejected == true { rows.append(("rejected", "the cluster key or link certificate does not match")) }
+        if self.isRejected { rows.append(("rejected", "the cluster key or link certificate does not match")) }
         if let shortage: String = self.shortage { rows.append(("refusing clients", "limit reached: \(shortage)")) }
         let listeners = self.listeners.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         return StatusText.section("node \(self.name), Dunlin \(self.release)", rows + listeners)

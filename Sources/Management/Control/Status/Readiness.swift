@@ -29,12 +29,12 @@ package enum Readiness {
 
     package static func findings(_ status: StatusRequest.Response) -> [Finding] {
         var findings: [Finding] = []
-        if status.node.acceptsClients != true || status.node.isLeaving == true { findings.append(.takesNoClients) }
+        if !status.node.acceptsClients || status.node.isLeaving == true { findings.append(.takesNoClients) }
         if let shortage = status.node.shortage.flatMap(Finding.init), !Self.servesVirtualAddress(status) {
             findings.append(shortage)
         }
         if status.storage?.failing == true { findings.append(.storage) }
-        if status.node.isRejected == true { findings.append(.rejected) }
+        if status.node.isRejected { findings.append(.rejected) }
         // A peer that started later has no data yet that this node lacks.
         let peers = status.links?.peers.filter { $0.state != .unlinked && $0.bootEpoch < status.node.bootEpoch } ?? []
         if !peers.isEmpty, !peers.contains(where: \.inSync) { findings.append(.behind) }

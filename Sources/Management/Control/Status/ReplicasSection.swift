@@ -69,13 +69,12 @@ package struct ReplicasSection: StatusSection {
     /// The messages acknowledged while no replica was in sync. `aloneSeconds` is the total time in that state.
     package var unsafeMessages: UInt64
     package var aloneSeconds: UInt64
-    /// The number of messages for unreachable nodes' persistent sessions that exist only in this node's memory. Earlier
-    /// releases omit this field.
-    package var unsafeBacklog: Int?
-    /// Messages acknowledged while only some of the configured replicas were in sync. Earlier releases omit it.
-    package var underReplicated: UInt64?
-    /// How often a session's history of acknowledged messages was truncated. Earlier releases omit it.
-    package var ledgerOverflows: UInt64?
+    /// The number of messages for unreachable nodes' persistent sessions that exist only in this node's memory.
+    package var unsafeBacklog: Int
+    /// Messages acknowledged while only some of the configured replicas were in sync.
+    package var underReplicated: UInt64
+    /// How often a session's history of acknowledged messages was truncated.
+    package var ledgerOverflows: UInt64
     /// The latest failovers, oldest first; nil if there are none.
     package var failovers: [Failover]?
 
@@ -109,8 +108,8 @@ package struct ReplicasSection: StatusSection {
                 ("replicas held", hostedReplicas.isEmpty ? "none" : hostedReplicas.joined(separator: "; ")),
             ] + (promotedReplicas.isEmpty ? [] : [("promoted for", promotedReplicas.joined(separator: "; "))])
         )
-        if let backlog: Int = self.unsafeBacklog, backlog > 0 {
-            section += "  messages held only in memory for unreachable nodes: \(backlog)\n"
+        if self.unsafeBacklog > 0 {
+            section += "  messages held only in memory for unreachable nodes: \(self.unsafeBacklog)\n"
         }
         guard self.wanted > 0, !self.replicaNodes.contains(where: \.inSync) else { return section }
         return section + "  no replica is in sync; newly acknowledged messages exist only on this node\n"

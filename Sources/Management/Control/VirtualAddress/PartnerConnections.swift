@@ -29,7 +29,7 @@ package struct PartnerConnections: Sendable {
         partner.open.merge(update.opened) { $1 }
         partner.isHeld = update.isHeld
         self.partners[update.node] = partner
-        for endpoint in Set(closed).union(update.closedEndpoints ?? []) {
+        for endpoint in Set(closed).union(update.closedEndpoints) {
             self.lingering.append((endpoint, now + Self.lingerTime))
         }
         while let first = self.lingering.first, first.until <= now || self.lingering.count > Self.lingeringMax {

@@ -15,9 +15,8 @@ package struct AddressUpdate: ControlRequest, Equatable {
     /// Connections are identified by their numbers.
     package var opened: [UInt64: VirtualClient.Endpoint] = [:]
     package var closed: [UInt64] = []
-    /// The endpoints of the closed connections, some of which were too short to be reported as opened. Release 0.6.0
-    /// does not send them.
-    package var closedEndpoints: [VirtualClient.Endpoint]?
+    /// The endpoints of the closed connections, some of which were too short to be reported as opened.
+    package var closedEndpoints: [VirtualClient.Endpoint] = []
 }
 
 extension AddressUpdate {

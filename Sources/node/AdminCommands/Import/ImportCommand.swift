@@ -90,13 +90,7 @@ struct ImportCommand: ParsableCommand {
 
     private func content(of database: MosquittoDatabase, now: UInt64) throws -> MosquittoContent {
         let node: SessionsRequest.Response = try self.upload.node.send(SessionsRequest())
-        guard node.bridges != nil || self.bridge.isEmpty else {
-            try NodeCommandOptions.fail("this node cannot import a bridge's backlog; upgrade and restart it")
-        }
-        var target = ImportTarget(
-            portsWithoutAuthentication: node.portsWithoutAuthentication ?? [],
-            bridges: node.bridges ?? []
-        )
+        var target = ImportTarget(portsWithoutAuthentication: node.portsWithoutAuthentication, bridges: node.bridges)
         for pair in self.bridge {
             guard let sign: String.Index = pair.lastIndex(of: "=") else { continue }
             target.bridgeNames[String(pair[..<sign])] = String(pair[sign...].dropFirst())

@@ -62,6 +62,6 @@ package enum HTTPAuthFormat: String, CaseIterable, Sendable {
     private static func object(_ members: [String]) -> String { "{\(members.joined(separator: ","))}" }
 
     private static func member(_ name: String, _ value: String?) -> String {
-        "\"\(name)\":" + (value ?? "").quotedJSON()
+        "\"\(name)\":" + (value ?? "").quotedJSON
     }
 }

@@ -98,11 +98,5 @@ extension NodeOptions {
         return host
     }
 
-    /// Earlier releases had no console port, so the default gives way to any other port that is set to the same number.
-    var consolePort: Port {
-        if let port = self.console.consolePort { return port }
-        let standard = Port.number(ConsoleOptions.standardPort)
-        let others = self.listenerSettings.map(self.port) + [self.addresses.gossipPort, self.addresses.linkPort]
-        return others.contains(standard) ? .off : standard
-    }
+    var consolePort: Port { self.console.consolePort ?? .number(ConsoleOptions.standardPort) }
 }

@@ -49,17 +49,6 @@ struct ClientPagesTests {
         #expect(page.nodes == [UnavailableNode(name: "b2", reason: .unlinked)])
     }
 
-    @Test("when clients are listed by user name, a node that ignores this filter is reported as running an old release")
-    func oldNode() async throws {
-        let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { request, name throws(ConsoleProblem) in
-            var response = try self.respond(request, name)
-            if name == "c" { response.searched = true }
-            return response
-        }
-        #expect(page.items.map(\.body.id) == ["c4"])
-        #expect(page.nodes == [UnavailableNode(name: "a", reason: .old)])
-    }
-
     @Test("a client list cursor is URL-safe for any node name, and malformed cursors are rejected")
     func cursors() {
         for cursor in [PageCursor(node: "n1.local:é", after: "YWJj"), PageCursor(node: "n1")] {

@@ -74,14 +74,6 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection.systemTopicValues(status).last?.value == 7)
     }
 
-    @Test("the replica status of an earlier release decodes although it has no unsafe_backlog field")
-    func earlierRelease() throws {
-        let json: String =
-            #"{"wanted":1,"batch":0,"backups":[],"copies":[],"stand_ins":[],"unsafe":0,"alone_seconds":0}"#
-        let section: ReplicasSection = try JSONDecoder().decode(ReplicasSection.self, from: Data(json.utf8))
-        #expect(section.unsafeBacklog == nil)
-    }
-
     @Test("the replicas section of the status JSON has every field and survives a round trip")
     func json() throws {
         let section = ReplicasSection(

@@ -21,7 +21,7 @@ struct ClientEventTopicTests {
     func payload() {
         var message = ClientEventMessage("disconnected", clientID: "\"\\\n", node: "a", milliseconds: 7)
         message.add(.ended(.sessionTakenOver))
-        let start = #"{"event":"disconnected","client_id":"\"\\\u000A","node":"a","timestamp":7,"#
+        let start = #"{"event":"disconnected","client_id":"\"\\\n","node":"a","timestamp":7,"#
         #expect(message.payload == start + #""reason":"taken-over","reason_code":142}"#)
     }
 
