@@ -132,25 +132,23 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "Unicode spaces in a settings file's indentation or around its keys and values are treated as ASCII spaces",
+        "a pasted no-break space or byte order mark in a settings file is reported with its line",
         arguments: [
-            "mqtt:\n\u{A0}\u{A0}port:\u{A0}1893", "mqtt:\n  port: \u{A0}1893\u{A0}", "mqtt-port\u{A0}: 1893",
-            "\"mqtt-port\":\u{3000}1893 # a:\u{A0}b",
-            "# a\n\t\nmqtt: \t\n \t\n\t# b\n  port: 1893 \t\n\t\r\n \t",
+            "mqtt:\n\u{A0}\u{A0}port: 1893", "mqtt:\n  port:\u{A0}1893", "# a\nmqtt-port\u{A0}: 1893",
+            "join:\n- n2\u{3000}", "\ndata: \u{FEFF}/srv",
         ]
     )
-    func otherSpaces(yaml: String) throws {
+    func pastedSpaces(yaml: String) throws {
         let layer = try Self.read(yaml)
-        #expect(layer.problems == [])
-        #expect(layer.entries.map(\.key) == ["mqtt-port"])
-        #expect(layer.entries.map(\.values) == [["1893"]])
+        #expect(layer.entries == [])
+        #expect(layer.problems.count == 1 && layer.problems[0].hasPrefix("f line 2: a no-break space"))
     }
 
-    @Test("Unicode spaces inside a setting's value or inside quotes are preserved")
+    @Test("any whitespace is allowed in blank lines, comments and quoted values")
     func ownSpaces() throws {
-        let layer = try Self.read("data: /srv/a:\u{A0}b\npassword-file: \"/srv/c\u{A0}\"\njoin:\n-\u{A0}n1\n- n2\u{A0}")
+        let layer = try Self.read("# a\u{A0}\n\t\n\t# b\n\u{A0}\r\ndata: \"/srv/c\u{A0}\" # c\u{A0}:\n \t")
         #expect(layer.problems == [])
-        #expect(layer.entries.map(\.values) == [["/srv/a:\u{A0}b"], ["/srv/c\u{A0}"], ["n1", "n2"]])
+        #expect(layer.entries.map(\.values) == [["/srv/c\u{A0}"]])
     }
 
     @Test(
@@ -161,19 +159,6 @@ struct ConfigurationFileTests {
         let layer = try Self.read("allow-public: \(text)")
         #expect(layer.problems == [])
         #expect(layer.entries.map(\.values) == [["true"]])
-    }
-
-    @Test("invalid UTF-8 in a settings file is ignored in comments, and is otherwise reported with its line number")
-    func notUTF8() throws {
-        func read(_ bytes: [UInt8]) throws -> SettingLayer { try Self.read(FileText.decode(bytes)) }
-        let word: [UInt8] = [0x42, 0xFC, 0x72, 0x6F]
-        let comments = try read(Array("# ".utf8) + word + Array("\nname: a # ".utf8) + word)
-        #expect(comments.problems == [])
-        #expect(comments.entries.map(\.values) == [["a"]])
-        let value = try read(Array("\ndata: \"/srv # ".utf8) + word + [0x22])
-        #expect(value.problems == ["f line 2: data: \(FileText.advice)"])
-        let key = try read(word + Array(": 1".utf8))
-        #expect(key.problems == ["f line 1: \(FileText.advice)"])
     }
 
     @Test("YAML aliases that expand exponentially are refused")

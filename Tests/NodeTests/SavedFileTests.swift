@@ -79,17 +79,6 @@ struct SavedFileTests {
         }
     }
 
-    @Test("adding a key to a cluster key file preserves a comment that is not valid UTF-8")
-    func comment() async throws {
-        let keys = [KeyRing.Key.random(), KeyRing.Key.random()]
-        let comment: [UInt8] = [0x23, 0x20, 0x42, 0xFC, 0x72, 0x6F, 0x0A]
-        try await Self.withFile(comment + Array((keys[0].base64 + "\n").utf8)) { path in
-            _ = try ClusterKeyFile(path: path).change(.add(keys[1]))
-            let content = try Array(Data(contentsOf: URL(fileURLWithPath: path)))
-            #expect(content == comment + Array((keys[0].base64 + "\n" + keys[1].base64 + "\n").utf8))
-        }
-    }
-
     @Test("variables from a Windows env file are read despite its byte order mark and line ends")
     func variable() throws {
         let catalogue = try SettingCatalogue.standard.get()

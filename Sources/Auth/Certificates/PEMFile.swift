@@ -86,9 +86,10 @@ package struct PEMFile {
 
     /// Reads the bytes of a file that may be large.
     package init(contents: [UInt8]) throws(AccessFileError) {
-        var bytes: [UInt8] = contents
-        if !FileText.isUnmarked(contents) { bytes = Array(try FileText.decodeLarge(contents).utf8) }
-        self.init(utf8: bytes, limit: Self.blocksMax + 1)
+        guard let text: String = try? FileText.decode(contents) else {
+            throw AccessFileError("it is not PEM; convert other formats with openssl, and save text as UTF-8")
+        }
+        self.init(utf8: Array(text.utf8), limit: Self.blocksMax + 1)
         guard self.blocks.count <= Self.blocksMax else {
             throw AccessFileError("too many PEM blocks; the maximum is \(Self.blocksMax)")
         }

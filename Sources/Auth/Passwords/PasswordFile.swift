@@ -45,7 +45,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         var position: Int = 0
         var indented: [(name: String, lineIndex: Int)] = []
         for row in rows {
-            try row.checkLength()
+            try row.check()
             let start: Int = row.bytes.startIndex
             if position < start { self.lines.append(.other(rows.bytes[position..<start])) }
             position = row.end

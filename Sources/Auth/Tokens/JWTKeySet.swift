@@ -18,6 +18,7 @@ package struct JWTKeySet: Sendable {
     package static let fileBytesMax = 1024 * 1024
     static let keysMax = 1000
     static let secretBytesMin = 32
+    private static let ambiguityAdvice: String = "remove that, or use a JSON Web Key if it is part of the secret"
 
     package struct Key: Sendable {
         /// A hash of the algorithm and the key material, so the same key has the same ID after a reload.
@@ -31,8 +32,6 @@ package struct JWTKeySet: Sendable {
     package private(set) var keys: [Key] = []
     /// Which keys of a set were left out, and why.
     private(set) var omissions: [String] = []
-    /// The secret file, if its text begins or ends with a space or tab.
-    private var paddedFile: String?
 
     /// Reads the files.
     ///
@@ -40,19 +39,18 @@ package struct JWTKeySet: Sendable {
     package init(_ configuration: JWTConfiguration) throws(AccessFileError) {
         if let path = configuration.secretFile {
             do throws(AccessFileError) {
-                try self.add(secret: try FileContents.read(path, bytesMax: Self.fileBytesMax), path)
+                self.add(hmac: try Self.secret(in: FileContents.read(path, bytesMax: Self.fileBytesMax)))
             } catch {
                 throw AccessFileError("'\(path)': \(error)")
             }
         }
         for path in configuration.keyFiles {
             do throws(AccessFileError) {
-                let text = FileText.decode(try FileContents.read(path, bytesMax: Self.fileBytesMax))
+                let text = try FileContents.readText(path, bytesMax: Self.fileBytesMax)
                 let pem = PEMFile(text)
                 let first = text.first { !$0.isWhitespace }
                 // JSON may contain PEM, and any text may precede PEM.
                 if first == "{" || (pem.blocks.isEmpty && (first == "[" || first == "/")) {
-                    try FileText.requireIntact(text, hasComments: false)
                     try self.add(jwks: text, path)
                 } else {
                     try self.add(pem: pem, path)
@@ -83,32 +81,35 @@ package struct JWTKeySet: Sendable {
         if self.keys.count > Self.keysMax { throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)") }
     }
 
-    /// Adds the file's bytes as a secret. If they are text with a byte order mark, in UTF-16 or with surrounding
-    /// whitespace, the plain text is accepted too, because the token issuer may use that.
-    private mutating func add(secret bytes: [UInt8], _ path: String) throws(AccessFileError) {
-        if let secret = try Self.secret(in: FileText.decode(bytes)) { return self.add(hmac: secret) }
-        var secret = bytes
+    /// The secret in a file: its text or its binary content, without trailing line endings.
+    private static func secret(in file: [UInt8]) throws(AccessFileError) -> [UInt8] {
+        var secret: [UInt8] = file
         while secret.last == 0x0a || secret.last == 0x0d { secret.removeLast() }
-        let text = Self.text(of: bytes)
-        guard max(secret.count, text?.count ?? 0) >= Self.secretBytesMin else {
+        if var text: String = try? FileText.decode(file) {
+            while text.last?.isNewline == true { text.removeLast() }
+            if let key: [UInt8] = try Self.secret(inWebKey: text) {
+                secret = key
+            } else if text.first?.isWhitespace == true || text.last?.isWhitespace == true {
+                throw AccessFileError("the secret begins or ends with whitespace; \(Self.ambiguityAdvice)")
+            } else if !file.starts(with: text.utf8), !text.allSatisfy(\.isASCII) {
+                // Random bytes can look like UTF-16.
+                throw AccessFileError("the secret begins with a byte order mark; \(Self.ambiguityAdvice)")
+            } else {
+                secret = Array(text.utf8)
+            }
+        }
+        guard secret.count >= Self.secretBytesMin else {
             throw AccessFileError(
                 "a JWT secret must be at least \(Self.secretBytesMin) bytes long, but this one has \(secret.count)"
             )
         }
-        self.add(hmac: secret)
-        guard let text, text != secret else { return }
-        self.add(hmac: text)
-        if " \t".utf8.contains(where: { $0 == secret.first || $0 == secret.last }) { self.paddedFile = path }
-        if text.count < Self.secretBytesMin {
-            let form = "the secret is \(text.count) bytes long without its byte order mark and surrounding whitespace"
-            self.omissions.append("'\(path)': \(form); the minimum is \(Self.secretBytesMin)")
-        }
+        return secret
     }
 
     /// The secret of a JSON Web Key; nil if the text is not such a key.
     ///
-    /// - Throws: `AccessFileError` if the text has a public key instead of a secret, or the secret is too short.
-    private static func secret(in text: String) throws(AccessFileError) -> [UInt8]? {
+    /// - Throws: `AccessFileError` if the text has a public key instead of a secret.
+    private static func secret(inWebKey text: String) throws(AccessFileError) -> [UInt8]? {
         let publicLabels = ["PUBLIC KEY", "CERTIFICATE"]
         let isPublic = PEMFile(text).blocks.contains { block in publicLabels.contains { block.label.hasSuffix($0) } }
         let key = isPublic ? nil : try? JSONDecoder().decode(WebKey.self, from: Data(text.utf8))
@@ -116,19 +117,7 @@ package struct JWTKeySet: Sendable {
         guard let key, key.kty == "oct", let secret = key.k.flatMap(Base64.decodeForURLs) else {
             throw AccessFileError("the file contains a public key, not a secret; use --jwt-key-file for public keys")
         }
-        guard secret.count >= Self.secretBytesMin else {
-            throw AccessFileError(
-                "the secret is \(secret.count) bytes long; the minimum is \(Self.secretBytesMin)"
-            )
-        }
         return secret
-    }
-
-    /// The secret as trimmed UTF-8 text; nil if it is not text.
-    private static func text(of secret: [UInt8]) -> [UInt8]? {
-        var text = FileText.decode(secret).drop(while: \.isWhitespace)
-        while text.last?.isWhitespace == true { text.removeLast() }
-        return FileText.isCorrupt(text) ? nil : Array(text.utf8)
     }
 
     private mutating func add(hmac secret: [UInt8]) {
@@ -187,12 +176,6 @@ package struct JWTKeySet: Sendable {
     /// Logs which keys of a set are left out.
     package func logWarnings(_ logger: Logger) {
         for warning in abridged(self.omissions.map { "ignoring a JWT key: \($0)" }) { logger.warning("\(warning)") }
-        if let path: String = self.paddedFile {
-            logger.warning(
-                "the JWT secret has leading or trailing whitespace; accepting tokens signed with or without it",
-                metadata: ["file": "\(path)"]
-            )
-        }
     }
 
     /// A JSON Web Key Set. An array of keys or a single key is accepted too, because some programs write those forms.

@@ -38,7 +38,7 @@ package enum AtomicFile {
         let temporary = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
         do throws(SystemCallError) {
             defer { close(file) }
-            try DurableFile.writeAll(FileText.encode(text), to: file)
+            try DurableFile.writeAll(Array(text.utf8), to: file)
             try access?.apply(to: file)
             try DurableFile.sync(file)
             try DurableFile.move(temporary, to: target)

@@ -14,13 +14,9 @@ package enum FileContents {
     /// How long to wait for data from an open pipe. The writing command may first prompt for a passphrase.
     private static let idleTimeoutMilliseconds: Int32 = 5 * 60_000
 
-    /// Reads a text file. Every line must be valid text, except comments that begin with `#`.
-    ///
-    /// - Throws: `AccessFileError` if the file cannot be read or is too large, or for the first line that is not text.
+    /// - Throws: `AccessFileError` if the file cannot be read, is too large or is not text.
     package static func readText(_ path: String, bytesMax: Int = Self.bytesMax) throws(AccessFileError) -> String {
-        let text = try FileText.decodeLarge(Self.read(path, bytesMax: bytesMax))
-        try FileText.requireIntact(text, hasComments: true)
-        return text
+        try FileText.decode(Self.read(path, bytesMax: bytesMax))
     }
 
     /// Reads a file, or any other finite input such as a pipe.

@@ -14,21 +14,22 @@ package struct FileLines: Sequence, IteratorProtocol {
         /// User names and topic filters are limited to 64 KiB, so no valid line is this long.
         private static let bytesMax: Int = 256 * 1024
 
-        package func checkLength() throws(AccessFileError) {
+        package func check() throws(AccessFileError) {
+            // The mark would become an invisible part of a name.
+            if self.bytes.starts(with: "\u{FEFF}".utf8) {
+                throw AccessFileError(line: self.number, "delete the byte order mark, which is left from joining files")
+            }
             guard self.bytes.count > Self.bytesMax else { return }
             throw AccessFileError(line: self.number, "the line is longer than \(Self.bytesMax) bytes")
         }
     }
 
     package let bytes: ArraySlice<UInt8>
-    private let hasComments: Bool
     private var position: Int = 0
     private var number: Int = 0
 
-    /// - Parameter hasComments: whether lines that begin with `#` are comments.
-    package init(_ text: String, hasComments: Bool = true) {
+    package init(_ text: String) {
         self.bytes = Array(text.utf8)[...]
-        self.hasComments = hasComments
     }
 
     package mutating func next() -> Line? {
@@ -40,7 +41,7 @@ package struct FileLines: Sequence, IteratorProtocol {
             while end < bytes.endIndex, Self.endingLength(bytes, at: end) == 0 { end += 1 }
             self.position = end < bytes.endIndex ? end + Self.endingLength(bytes, at: end) : end
             self.number += 1
-            if first == end || (self.hasComments && bytes[first] == UInt8(ascii: "#")) { continue }
+            if first == end || bytes[first] == UInt8(ascii: "#") { continue }
             return Line(number: self.number, bytes: bytes[start..<end], end: self.position)
         }
         return nil

@@ -9,14 +9,12 @@ package enum TextFile {
     package enum Failure: Error, CustomStringConvertible {
         case system(String)
         case tooLarge(bytesMax: Int)
-        case notText
         case wrong(AccessFileError)
 
         package var description: String {
             switch self {
             case .system(let reason): reason
             case .tooLarge(let bytesMax): "the file is larger than \(bytesMax) bytes"
-            case .notText: FileText.advice
             case .wrong(let error): error.description
             }
         }
@@ -25,7 +23,7 @@ package enum TextFile {
         package static var last: Failure { .system(String(cString: strerror(errno))) }
     }
 
-    /// Reads a file or another finite input, such as a pipe. Every line except comments must be valid text.
+    /// Reads a file or another finite input, such as a pipe.
     package static func read(_ path: String, bytesMax: Int) throws(Failure) -> String {
         do throws(AccessFileError) {
             return try FileContents.readText(path, bytesMax: bytesMax)
@@ -47,8 +45,12 @@ package enum TextFile {
             line.append(byte)
             guard line.count <= bytesMax || Self.isComplete(line) else { throw .tooLarge(bytesMax: bytesMax) }
         }
-        var text = FileText.decode(line)
-        guard !FileText.isCorrupt(text) else { throw .notText }
+        var text: String
+        do throws(AccessFileError) {
+            text = try FileText.decode(line)
+        } catch {
+            throw .wrong(error)
+        }
         if let last = text.last, ["\n", "\r\n", "\r"].contains(last) { text.removeLast() }
         return text
     }

@@ -1,7 +1,7 @@
 /// Checks whether bytes are valid JSON (RFC 8259). `JSONDecoder` is unsuitable, because it validates only the values
 /// that it is asked to decode.
 ///
-/// Devices often format JSON by hand, so a byte order mark and trailing commas are accepted.
+/// Devices often format JSON by hand, so trailing commas are accepted.
 struct JSONSyntax {
     private static let depthMax = 512
 
@@ -9,7 +9,6 @@ struct JSONSyntax {
 
     static func isValid(_ bytes: [UInt8]) -> Bool {
         var syntax = JSONSyntax(rest: bytes[...])
-        _ = syntax.take("\u{FEFF}")
         return String(validating: bytes, as: UTF8.self) != nil && syntax.takeValue(depth: 0) && syntax.rest.isEmpty
     }
 

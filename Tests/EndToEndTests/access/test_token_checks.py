@@ -47,9 +47,6 @@ def test_a_token_can_carry_a_list_of_rules(cluster, flags):
     assert log_in(node, {"acl": [{"permission": "allow"}]}) == 0x86
 
 
-def test_a_trailing_space_in_a_secret_causes_a_warning(cluster, flags, tmp_path):
-    (tmp_path / "secret").write_bytes(SECRET + b" \n")
+def test_a_trailing_space_in_a_cluster_secret_causes_a_warning(cluster, flags):
     node = cluster.node(flags=flags, environment={"DUNLIN_CLUSTER_SECRET": "0123456789abcdef \n"})
-    for kind in ("JWT", "cluster"):
-        node.wait_for_log(f"warning .*{kind} secret has leading or trailing whitespace")
-    assert log_in(node) == 0
+    node.wait_for_log("warning .*cluster secret has leading or trailing whitespace")

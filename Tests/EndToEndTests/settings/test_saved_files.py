@@ -71,7 +71,8 @@ def test_a_node_reads_every_kind_of_file_in_each_saved_form(cluster, authority, 
     }
     paths = {name: tmp_path / f"{name} ä" for name in texts}
     for name, text in texts.items():
-        paths[name].write_bytes(FORMS[form](text))
+        # A blank after a JWT secret is ambiguous.
+        paths[name].write_bytes(FORMS[form](text).rstrip(b" \t"))
     settings = [f'{name}: "{path}"\n' for name, path in paths.items()]
     config = tmp_path / "node.yaml"
     config.write_bytes(FORMS[form]("".join(settings) + "tls:\n  client-certificates: optional\nanonymous: everyone\n"))
@@ -154,7 +155,7 @@ def test_an_encrypted_key_is_named_with_the_command_that_decrypts_it(authority, 
 @pytest.mark.parametrize(
     "flag, content, culprit",
     [
-        ("--password-file", "# Grüße\nanna:x\nbüro:x\n".encode("latin-1"), "line 3: the text is not valid UTF-8"),
+        ("--password-file", "# a\nanna:x\n# Büro\n".encode("latin-1"), "line 3: the text is not valid UTF-8"),
         ("--acl-file", "user büro\n".encode("latin-1"), "line 1: the text is not valid UTF-8"),
         ("--cluster-key-file", "AAAA\n".encode("utf-16"), "line 1"),
         ("--jwt-key-file", '{"keys": [\n{"kid": "ä"}]}'.encode("latin-1"), "line 2: the text is not valid UTF-8"),

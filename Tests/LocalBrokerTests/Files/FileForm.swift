@@ -8,11 +8,9 @@ enum FileForm: String, CaseIterable, CustomTestStringConvertible {
     case notepad = "with both"
     case powerShell = "in UTF-16"
     case bigEndian = "in UTF-16, big endian"
-    case unmarked = "in UTF-16 without a byte order mark"
     case loneReturn = "with a lone carriage return at its end"
     case blanks = "with blanks and tabs at its line ends"
     case noEnd = "without an end of the last line"
-    case parts = "put together from parts with byte order marks"
 
     var testDescription: String { self.rawValue }
 
@@ -26,11 +24,9 @@ enum FileForm: String, CaseIterable, CustomTestStringConvertible {
         case .notepad: return Array((mark + windows).utf8)
         case .powerShell: return (mark + windows).utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
         case .bigEndian: return (mark + windows).utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
-        case .unmarked: return text.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
         case .loneReturn: return Array((windows + "\r").utf8)
         case .blanks: return Array(text.replacing("\n", with: " \t\n").utf8)
         case .noEnd: return Array((text.last == "\n" ? String(text.dropLast()) : text).utf8)
-        case .parts: return Array((mark + text.replacing("\n", with: "\n" + mark)).utf8)
         }
     }
 }

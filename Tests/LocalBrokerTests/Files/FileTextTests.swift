@@ -1,6 +1,7 @@
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
 @testable import DunlinFiles
 @testable import LocalBroker
 
@@ -10,9 +11,9 @@ struct FileTextTests {
         "a file decodes to the same lines in UTF-8 or UTF-16, with any byte order mark or line ending",
         arguments: FileForm.allCases
     )
-    func forms(form: FileForm) {
+    func forms(form: FileForm) throws {
         let lines = ["# Grüße 🦆", "", "a: b", "ﬁn"]
-        let text = FileText.decode(form.bytes(lines.map { $0 + "\n" }.joined()))
+        let text = try FileText.decode(form.bytes(lines.map { $0 + "\n" }.joined()))
         var read = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).map { line in
             var line = line
             while line.last?.isWhitespace == true { line.removeLast() }
@@ -20,55 +21,38 @@ struct FileTextTests {
         }
         while read.last == "" { read.removeLast() }
         #expect(read == lines)
-        #expect(!FileText.isCorrupt(text))
     }
 
-    /// "# Grüße" in Latin-1, and other byte sequences that are not valid text.
-    static let corrupt: [[UInt8]] = [
-        [0x23, 0x20, 0x47, 0x72, 0xFC, 0xDF, 0x65], [0xFF], [0xC3], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0x41, 0x42, 0],
-    ]
-
-    @Test("invalid UTF-8 in a text file is detected, and is written back unchanged", arguments: corrupt)
-    func corruption(bytes: [UInt8]) {
-        let text = FileText.decode(Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
-        #expect(FileText.isCorrupt(text))
-        #expect(FileText.encode(text) == Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
-    }
-
-    @Test("invalid UTF-8 is tolerated in a file's comments, and reported with its line number elsewhere")
-    func comment() throws {
-        let latin: [UInt8] = [0x47, 0x72, 0xFC, 0xDF, 0x65]
-        let comment = FileText.decode(Array("a\n  # ".utf8) + latin + Array("\r\nb\n".utf8))
-        try FileText.requireIntact(comment, hasComments: true)
-        #expect { try FileText.requireIntact(comment, hasComments: false) } throws: {
-            ($0 as? AccessFileError)?.line == 2
-        }
-        let text = FileText.decode(Array("# a\r\nb\r\n".utf8) + latin)
-        #expect { try FileText.requireIntact(text, hasComments: true) } throws: {
-            "\($0)" == "line 3: \(FileText.advice)"
+    @Test(
+        "any other encoding is refused with its line, even in a comment",
+        arguments: [
+            [0x23, 0x20, 0x47, 0x72, 0xFC, 0xDF, 0x65], [0xFF], [0xC3], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0x41, 0],
+        ] as [[UInt8]]
+    )
+    func otherEncoding(bytes: [UInt8]) {
+        #expect { try FileText.decode(Array("ä\r\n".utf8) + bytes + Array("\nb\n".utf8)) } throws: {
+            "\($0)" == "line 2: the text is not valid UTF-8; save the file as UTF-8"
         }
     }
 
-    @Test("a text file counts as corrupt if it mixes UTF-8 with UTF-16, or has truncated or invalid UTF-16")
-    func mixed() {
-        let appended = FileText.decode(Array("a\nb\n".utf8) + FileForm.unmarked.bytes("c:d\n"))
-        #expect { try FileText.requireIntact(appended, hasComments: true) } throws: {
-            ($0 as? AccessFileError)?.line == 3
-        }
-        for bytes in [[0xFF, 0xFE, 0x41], [0xFE, 0xFF, 0xD8, 0, 0, 0x41], [0xFF, 0xFE, 0, 0]] as [[UInt8]] {
-            #expect(FileText.isCorrupt(FileText.decode(bytes)))
-        }
+    @Test(
+        "UTF-16 that is truncated, invalid or without a byte order mark is refused, and so is UTF-32",
+        arguments: [
+            [0xFF, 0xFE, 0x41], [0xFE, 0xFF, 0xD8, 0, 0, 0x41], [0x41, 0, 0x42, 0], [0, 0x41],
+            [0xFF, 0xFE, 0, 0, 0x41, 0, 0, 0],
+        ] as [[UInt8]]
+    )
+    func invalidUTF16(bytes: [UInt8]) {
+        #expect(throws: AccessFileError.self) { try FileText.decode(bytes) }
     }
 
-    @Test("decoding arbitrary bytes as a text file never crashes, and yields at most one character per byte")
-    func anything() {
-        var generator = SplitMix64(seed: 7)
-        let bytes: [UInt8] = [0, 0x0A, 0x0D, 0x41, 0xBB, 0xBC, 0xBF, 0xC3, 0xD8, 0xED, 0xEF, 0xFE, 0xFF]
-        for _ in 0..<20_000 {
-            let content = (0..<Int.random(in: 0...9, using: &generator)).compactMap { _ in
-                bytes.randomElement(using: &generator)
-            }
-            #expect(FileText.decode(content).unicodeScalars.count <= content.count, "\(content)")
+    @Test("a byte order mark that is left from joining files does not become part of a name or rule")
+    func joined() {
+        #expect { try PasswordFile("# a\n\u{FEFF}bert:\(TestFiles.hash("b"))\n") } throws: {
+            "\($0)".hasPrefix("line 2: delete the byte order mark")
+        }
+        #expect { try ACLFile("topic a\n\u{FEFF}topic deny a\n") } throws: {
+            "\($0)".hasPrefix("line 2: delete the byte order mark")
         }
     }
 }

@@ -44,11 +44,11 @@ struct SavedFileTests {
 
     @Test(
         "a JWT secret file yields the same key in UTF-8 or UTF-16, with any byte order mark or line ending",
-        arguments: FileForm.allCases
+        arguments: FileForm.allCases.filter { $0 != .blanks }
     )
     func secret(form: FileForm) async throws {
         try await TestFiles.run { files in
-            let secret = "a secret of more than 32 bytes, with ä"
+            let secret = "a secret of more than 32 bytes, in ASCII"
             var configuration = JWTConfiguration()
             configuration.secretFile = try files.write("secret", form.bytes(secret + "\n"))
             let keys = try JWTKeySet(configuration)
@@ -103,17 +103,14 @@ struct SavedFileTests {
 
     // MARK: Secrets
 
-    @Test("a binary JWT secret is used unchanged, even if it seems to begin with a byte order mark")
+    @Test("a JWT secret that is binary, or UTF-8 without a byte order mark, is used unchanged")
     func binarySecret() async throws {
         try await TestFiles.run { files in
-            let random: [UInt8] = [0xFF, 0xFE] + (0..<30).map { UInt8(truncatingIfNeeded: $0 &* 37 &+ 200) }
-            for secret in [
-                random, Array("\u{FEFF}the mark is a part of this secret".utf8),
-                Array("  32 bytes with blanks around it  ".utf8),
-            ] {
+            for secret in [(0..<32).map { 255 - 7 * UInt8($0) }, Array("a secret of more than 32 bytes, with ä".utf8)] {
                 var configuration = JWTConfiguration()
                 configuration.secretFile = try files.write("secret", secret + [0x0A])
                 let keys = try JWTKeySet(configuration)
+                #expect(keys.keys.count == 1)
                 #expect(
                     try await Self.accepts(keys) { await $0.add(hmac: HMACKey(from: secret), digestAlgorithm: .sha256) }
                 )
@@ -121,16 +118,19 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a JWT secret that is long enough only because its file is in UTF-16 is reported as too short")
-    func shortSecret() async throws {
+    @Test(
+        "a JWT secret file that could mean two keys, or whose text is too short, is refused",
+        arguments: [
+            (Array("a secret of more than 32 bytes, and a space \n".utf8), "the secret begins or ends with whitespace"),
+            ([0xFF, 0xFE] + (0..<30).map { 0x4E + UInt8($0) }, "the secret begins with a byte order mark"),
+            (FileForm.powerShell.bytes("twenty bytes, no more"), "a JWT secret must be at least 32 bytes long"),
+        ] as [([UInt8], String)]
+    )
+    func ambiguousSecret(bytes: [UInt8], reason: String) async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
-            configuration.secretFile = try files.write("secret", FileForm.powerShell.bytes("twenty bytes, no more"))
-            #expect(try JWTKeySet(configuration).omissions.first?.contains("is 21 bytes long") == true)
-            configuration.secretFile = try files.write("secret", "twenty bytes, no more")
-            #expect { try JWTKeySet(configuration) } throws: {
-                "\($0)".contains("/secret': a JWT secret must be at least 32")
-            }
+            configuration.secretFile = try files.write("secret", bytes)
+            #expect { try JWTKeySet(configuration) } throws: { "\($0)".contains("/secret': \(reason)") }
         }
     }
 

@@ -111,7 +111,7 @@ public struct ACLFile: Sendable {
         var section = Section.anonymous
         var pending: RuleList = RuleList()
         for line in FileLines(text) {
-            try line.checkLength()
+            try line.check()
             do throws(AccessFileError) {
                 try self.read(FileLines.trimmed(line.bytes), &section, &pending)
             } catch {

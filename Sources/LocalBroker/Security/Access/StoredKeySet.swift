@@ -31,7 +31,7 @@ struct StoredKeySet: Sendable {
 
     func save(_ document: [UInt8]) throws(TextFile.Failure) {
         do throws(TextFile.Failure) {
-            try AtomicFile.replace(self.path, with: self.header + FileText.decode(document))
+            try AtomicFile.replace(self.path, with: self.header + String(decoding: document, as: UTF8.self))
         } catch {
             // Delete the old file, because an outdated set would restore removed keys after a restart. Deleting works
             // even on a full disk.

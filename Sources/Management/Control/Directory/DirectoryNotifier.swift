@@ -69,7 +69,7 @@ actor DirectoryNotifier {
             case .response(.receipt(let receipt)):
                 for number in rounds.keys { self.rounds[number]?.receipts[name] = receipt }
                 isFinal = receipt.state != .inProgress
-            case .response, .unsupported: isFinal = true
+            case .response: isFinal = true
             case .failed: isFinal = await self.members()?.reachable.contains(name) != true
             }
             if isFinal {

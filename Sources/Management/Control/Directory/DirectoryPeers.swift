@@ -5,8 +5,6 @@ import NIOCore
 /// The result of a request to a peer.
 enum DirectoryResponse: Sendable {
     case response(DirectorySyncRequest.Response)
-    /// The peer runs a release without a directory.
-    case unsupported
     /// There is no link, the request timed out, or the peer returned an error.
     case failed
 }
@@ -38,8 +36,7 @@ struct LinkedDirectoryPeers: DirectoryPeers {
 
     func send(_ request: DirectorySyncRequest, of peer: String) async -> DirectoryResponse {
         let result = await self.cluster.sendWithFullTimeout(request, to: peer, within: Self.timeout(request))
-        if let body = result.body { return .response(body) }
-        return result.failure == .old ? .unsupported : .failed
+        return result.body.map(DirectoryResponse.response) ?? .failed
     }
 
     /// A response with records may need a long time on a slow network.

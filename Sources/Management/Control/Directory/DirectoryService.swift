@@ -183,7 +183,6 @@ package final class DirectoryService: Sendable {
             for name in names { group.addTask { (name, await peers.send(.summary, of: name)) } }
             for await (name, response) in group {
                 if case .response(.summary(let summary)) = response { survey.summaries[name] = summary }
-                if case .unsupported = response { survey.unsupported.append(name) }
             }
         }
         return survey

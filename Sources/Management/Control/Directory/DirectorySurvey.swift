@@ -6,8 +6,6 @@ struct DirectorySurvey: Sendable {
     var node: String
     /// The summary of each node, including `node`. Peers that did not respond are reported by other parts of the check.
     var summaries: [String: DirectorySyncRequest.Summary] = [:]
-    /// Peers whose release has no directory.
-    var unsupported: [String] = []
     var conflicts: [DirectoryKey] = []
 
     var hasEqualDigests: Bool { Set(self.summaries.values.map(\.digest)).count <= 1 }
@@ -21,7 +19,6 @@ struct DirectorySurvey: Sendable {
                 CheckRequest.Difference(kind: .directory, node: name, other: other, message: "\(name) \(text)")
             )
         }
-        for name in self.unsupported.sorted() { report(name, "runs a release without users, roles and bans") }
         for (name, summary) in self.summaries.sorted(by: { $0.key < $1.key }) {
             if summary.digest != self.summaries[self.node]?.digest {
                 report(name, "and \(self.node) have different users, roles or bans", other: self.node)

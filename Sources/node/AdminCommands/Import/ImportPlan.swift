@@ -21,7 +21,6 @@ struct ImportPlan {
     static func parse(_ text: String) throws(ImportFailure) -> ImportPlan {
         let plan: ImportPlan
         if Self.isJSON(text) {
-            guard !FileText.isCorrupt(text) else { throw ImportFailure(FileText.advice) }
             plan = try DynamicSecurityConversion(DynamicSecurityFile.parse(text)).plan
         } else {
             plan = try Self.parsePasswords(text)
@@ -55,7 +54,6 @@ struct ImportPlan {
     private static func parsePasswords(_ text: String) throws(ImportFailure) -> ImportPlan {
         let file: PasswordFile
         do throws(AccessFileError) {
-            try FileText.requireIntact(text, hasComments: true)
             file = try PasswordFile(Self.convertingGoAuthHashes(text))
         } catch {
             throw ImportFailure(plainDescription(of: error))

@@ -39,7 +39,7 @@ struct UserImportCommand: ParsableCommand {
 
     static func read(_ file: String) throws -> ImportPlan {
         do {
-            return try ImportPlan.parse(FileText.decodeLarge(PathAccess.read(file)))
+            return try ImportPlan.parse(FileText.decode(PathAccess.read(file)))
         } catch {
             try NodeCommandOptions.fail("cannot import \(file.escaped): \(plainDescription(of: error))")
         }

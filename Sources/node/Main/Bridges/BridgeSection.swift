@@ -149,10 +149,8 @@ struct BridgeSection {
             self.report(node, place, "the value is missing; a value that starts with #, ! or & must be quoted")
         } else if node.textBytes > ConfigurationFile.valueBytesMax {
             self.report(node, place, "the value is longer than \(ConfigurationFile.valueBytesMax) bytes")
-        } else if FileText.isCorrupt(scalar.string) {
-            self.report(node, place, FileText.advice)
         } else {
-            return PlainSpaces.text(of: scalar)
+            return scalar.string
         }
         return nil
     }

@@ -50,7 +50,7 @@ extension MosquittoTranslation {
     /// - Throws: the exit status 1, after printing why the file cannot be converted.
     init(reading path: String, isImported: Bool) throws {
         let files = MosquittoFiles(
-            text: { try FileText.decodeLarge(PathAccess.read($0, bytesMax: $1)) },
+            text: { try FileText.decode(PathAccess.read($0, bytesMax: $1)) },
             names: Self.names(in:)
         )
         do {

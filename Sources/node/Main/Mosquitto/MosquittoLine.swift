@@ -85,7 +85,6 @@ struct MosquittoFiles {
         let text: String
         do {
             text = try self.text(path, ConfigurationFile.bytesMax)
-            try FileText.requireIntact(text, hasComments: true)
         } catch {
             throw Failure(description: "\(path): \(plainDescription(of: error))")
         }

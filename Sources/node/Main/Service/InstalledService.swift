@@ -80,7 +80,7 @@ struct InstalledService {
 
     private static func read(_ path: String) throws(UnreadableFile) -> String {
         do {
-            return FileText.decode(try PathAccess.read(path, bytesMax: Self.bytesMax))
+            return try FileText.decode(PathAccess.read(path, bytesMax: Self.bytesMax))
         } catch {
             throw UnreadableFile(path: path, reason: "\(error)")
         }

@@ -45,9 +45,8 @@ struct ConfigurationFile {
         self.catalogue = catalogue
     }
 
-    /// Reads a file's text. Corrupt characters are reported only during parsing, because they may be in a comment.
     static func text(_ path: String) throws(AccessFileError) -> String {
-        FileText.decode(try FileContents.read(path, bytesMax: Self.bytesMax))
+        try FileContents.readText(path, bytesMax: Self.bytesMax)
     }
 
     /// Parses a file.
@@ -75,11 +74,22 @@ struct ConfigurationFile {
         return MosquittoOption(MosquittoOption.renamed[words[0]] ?? words[0]) != nil
     }
 
+    /// Whether the unquoted start of a line has a space that YAML would take for a part of a key or value.
+    private static func hasPastedSpace(_ line: Substring) -> Bool {
+        line.unicodeScalars.prefix { $0 != "#" && $0 != "\"" && $0 != "'" }
+            .contains { !$0.isASCII && ($0.properties.isWhitespace || $0 == "\u{FEFF}") }
+    }
+
     private mutating func read(_ yaml: String) {
+        // libyaml refuses a tab in a blank line or before a comment, so such lines are emptied.
+        let lines: [Substring] = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+            .map { line in (line.first { !$0.isWhitespace } ?? "#") == "#" ? "" : line }
+        if let index: Int = lines.firstIndex(where: Self.hasPastedSpace) {
+            let problem: String = "a no-break space or other invisible character; retype the line, or quote the value"
+            return self.layer.problems.append("\(self.path) line \(index + 1): \(problem)")
+        }
         do throws(YAMLError) {
-            guard let root = try YAMLComposer.compose(PlainSpaces.replaced(in: yaml)), !Self.isNull(root) else {
-                return
-            }
+            guard let root = try YAMLComposer.compose(lines.joined(separator: "\n")), !Self.isNull(root) else { return }
             guard let mapping = root.mapping else {
                 self.report(root, "the file must consist of keys and values, such as \"mqtt-port: 1883\"")
                 return
@@ -98,12 +108,8 @@ struct ConfigurationFile {
                 self.report(keyNode, Self.tooMuch)
                 return
             }
-            guard let name = keyNode.scalar.map(PlainSpaces.text(of:)), !name.isEmpty else {
+            guard let name = keyNode.scalar?.string, !name.isEmpty else {
                 self.report(keyNode, "a key must be a string")
-                continue
-            }
-            guard !FileText.isCorrupt(name) else {
-                self.report(keyNode, FileText.advice)
                 continue
             }
             // Also accept gossip.port, which is a likely spelling.
@@ -146,10 +152,10 @@ struct ConfigurationFile {
         if Self.isNull(value) {
             self.report(keyNode, "\(key) has no value; remove it to use the default")
         } else if let scalar = value.scalar {
-            self.add(setting, [PlainSpaces.text(of: scalar)], keyNode)
+            self.add(setting, [scalar.string], keyNode)
         } else if let sequence = value.sequence, setting.kind == .list {
             self.nodeCount += sequence.count
-            let texts = sequence.compactMap { Self.isNull($0) ? nil : $0.scalar.map(PlainSpaces.text(of:)) }
+            let texts = sequence.compactMap { Self.isNull($0) ? nil : $0.scalar?.string }
             guard texts.count == sequence.count, self.nodeCount <= Self.nodesMax else {
                 self.report(keyNode, listError)
                 return
@@ -200,10 +206,6 @@ struct ConfigurationFile {
     }
 
     private mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ keyNode: YAMLNode) {
-        guard !values.contains(where: FileText.isCorrupt) else {
-            self.report(keyNode, "\(setting.key): \(FileText.advice)")
-            return
-        }
         if setting.kind == .list {
             self.listItems += CommaLists.split(values, key: setting.key).count
             guard self.listItems <= Self.listItemsMax else {

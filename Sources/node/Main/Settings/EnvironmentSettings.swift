@@ -1,3 +1,5 @@
+import DunlinFiles
+
 /// Settings from environment variables: `DUNLIN_MQTT_PORT` is `mqtt-port`.
 enum EnvironmentSettings {
     private static let prefix = "DUNLIN_"
@@ -16,7 +18,7 @@ enum EnvironmentSettings {
         for (variable, value) in environment.sorted(by: { $0.key < $1.key }) {
             // In environment files from Windows, some programs leave the byte order mark in the first name, and Docker
             // leaves carriage returns in the values.
-            let name = variable.first == "\u{FEFF}" ? String(variable.dropFirst()) : variable
+            let name = (try? FileText.decode(Array(variable.utf8))) ?? variable
             guard name.hasPrefix(Self.prefix) else { continue }
             let text = value.last == "\r" ? String(value.dropLast()) : value
             guard !text.isEmpty, !Self.isServiceLink(name, text) else { continue }

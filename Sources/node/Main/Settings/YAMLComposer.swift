@@ -99,9 +99,7 @@ struct YAMLComposer {
     private mutating func scalar(of event: yaml_event_t) -> YAMLNode.Scalar {
         let scalar = event.data.scalar
         // Copy the bytes, because they are freed with the event. Use their length, because an escape can produce a NUL.
-        var text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
-        // A value that was pasted from another file may have brought its byte order mark.
-        if text.unicodeScalars.first == "\u{FEFF}" { text.unicodeScalars.removeFirst() }
+        let text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
         let tagged = TaggedText(tag: Array((Self.text(scalar.tag) ?? YAML_STR_TAG).utf8.suffix(64)), text: text)
         let identity = self.identities[tagged] ?? self.identities.count
         self.identities[tagged] = identity

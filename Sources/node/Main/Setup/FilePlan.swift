@@ -42,13 +42,16 @@ struct FilePlan {
     }
 
     mutating func add(_ path: String, _ text: String, _ access: Access = .nodeReads) throws(SetupError) {
-        try self.add(path, FileText.encode(text), access)
+        try self.add(path, Array(text.utf8), access)
     }
 
     mutating func add(_ path: String, _ content: [UInt8], _ access: Access = .nodeReads) throws(SetupError) {
         var change: Change = .create
         if let old: [UInt8] = try SiteLayout.readIfPresent(path) {
-            let isSample: Bool = path == self.layout.environmentFile && SettingsText(FileText.decode(old)).isSample
+            var isSample: Bool = false
+            if path == self.layout.environmentFile {
+                isSample = SettingsText(try SiteLayout.text(old, of: path)).isSample
+            }
             change = old == content ? .keep : isSample ? .create : .replace
         }
         self.files.removeAll { $0.path == path }
@@ -72,9 +75,11 @@ struct FilePlan {
     ///
     /// - Throws: the exit status 64 if they are invalid.
     func settings(adding arguments: [String] = []) throws -> Settings {
-        func text(_ path: String) -> String { FileText.decode(self.files.first { $0.path == path }?.content ?? []) }
+        func text(_ path: String) throws(AccessFileError) -> String {
+            try FileText.decode(self.files.first { $0.path == path }?.content ?? [])
+        }
         let environment = ["DUNLIN_DATA": self.layout.dataDirectory].merging(
-            ServiceUnit.variables(inFile: text(self.layout.environmentFile))
+            ServiceUnit.variables(inFile: try text(self.layout.environmentFile))
         ) { $1 }
         let settings = try Settings(arguments: arguments, environment: environment, readFile: text)
         try settings.requireNoProblems()
@@ -90,7 +95,7 @@ struct FilePlan {
         where file.change == .replace && [".yaml", ".yml", ".env", ".conf"].contains(where: file.path.hasSuffix) {
             let old = SettingsText(try SiteLayout.text(file.path) ?? "")
             report("Changes to \(file.path):")
-            for line in SettingsText(FileText.decode(file.content)).differences(from: old) {
+            for line in SettingsText(try SiteLayout.text(file.content, of: file.path)).differences(from: old) {
                 report("  \(line.escaped)")
             }
         }

@@ -75,9 +75,9 @@ enum InvitationText: String, CaseIterable {
 
     /// Reads a file that root can trust, or standard input for `-`.
     static func text(at path: String) throws(SetupError) -> String {
-        guard path != "-" else { return FileText.decode(Self.readInput()) }
+        guard path != "-" else { return try SiteLayout.text(Self.readInput(), of: "standard input") }
         try SiteLayout.requireTrusted(path)
-        return FileText.decode(try SiteLayout.read(path))
+        return try SiteLayout.text(SiteLayout.read(path), of: path)
     }
 
     /// Reads standard input by its descriptor, because it can be a socket, which has no path to open. A read error

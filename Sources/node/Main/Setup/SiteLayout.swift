@@ -111,5 +111,16 @@ struct SiteLayout {
     }
 
     /// - Returns: nil if the file does not exist.
-    static func text(_ path: String) throws(SetupError) -> String? { try Self.readIfPresent(path).map(FileText.decode) }
+    static func text(_ path: String) throws(SetupError) -> String? {
+        guard let bytes: [UInt8] = try Self.readIfPresent(path) else { return nil }
+        return try Self.text(bytes, of: path)
+    }
+
+    static func text(_ bytes: [UInt8], of path: String) throws(SetupError) -> String {
+        do {
+            return try FileText.decode(bytes)
+        } catch {
+            throw SetupError("cannot read \(path.escaped): \(error)")
+        }
+    }
 }

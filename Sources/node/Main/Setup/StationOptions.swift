@@ -82,7 +82,7 @@ struct StationOptions: ParsableArguments {
 
     /// Refuses a file with a private key, which must not leave headquarters.
     private static func certificates(in path: String) throws(SetupError) -> String {
-        let text: String = FileText.decode(try SiteLayout.read(path))
+        let text: String = try SiteLayout.text(SiteLayout.read(path), of: path)
         guard SiteCA.Scope(ofCertificate: text) != nil, !text.contains("PRIVATE KEY") else {
             throw SetupError("\(path.escaped) must contain certificates in PEM, and no private key")
         }

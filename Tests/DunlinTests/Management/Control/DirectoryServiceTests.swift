@@ -15,7 +15,6 @@ private final class ServiceNetwork: Sendable {
         var fullDisks: Set<String> = []
         var frozen: Set<String> = []
         var dead: Set<String> = []
-        var old: Set<String> = []
         var queried: Set<String> = []
         var timeoutsLeft = 0
     }
@@ -26,7 +25,7 @@ private final class ServiceNetwork: Sendable {
 
         func members() async -> DirectoryMembers {
             let state = self.network.current
-            let others = state.old.union(state.services.keys).subtracting([self.node])
+            let others = Set(state.services.keys).subtracting([self.node])
             return DirectoryMembers(reachable: others.subtracting(state.dead), unreachable: state.dead)
         }
 
@@ -36,7 +35,7 @@ private final class ServiceNetwork: Sendable {
             let state = self.network.current
             self.network.update { $0.timeoutsLeft = max(0, $0.timeoutsLeft - 1) }
             guard !state.dead.contains(peer), state.timeoutsLeft == 0 else { return .failed }
-            guard let service = state.services[peer] else { return .unsupported }
+            guard let service = state.services[peer] else { return .failed }
             do {
                 let received = try JSONDecoder().decode(DirectorySyncRequest.self, from: JSONEncoder().encode(request))
                 let line = try JSONEncoder().encode(await service.respond(received))
@@ -145,17 +144,9 @@ extension DirectoryService {
             network.add("full")
             network.add("memory", storage: false)
             network.add("open", users: false)
-            network.update { ($0.dead, $0.old, $0.fullDisks) = (["dead"], ["old"], ["full"]) }
-            #expect(await service.addUser("u").pending == ["dead", "full", "memory", "old", "open"])
-            #expect(await service.differences().map(\.node).sorted() == ["full", "memory", "old", "open"])
-        }
-    }
-
-    @Test("a node with the user directory disabled does not report a peer on an older release as out of sync")
-    func anUnusedDirectoryCausesNoFindings() async {
-        await ServiceNetwork.run { network in
-            network.update { $0.old = ["old"] }
-            #expect(await network.add("a", users: false, storage: false).differences().isEmpty)
+            network.update { ($0.dead, $0.fullDisks) = (["dead"], ["full"]) }
+            #expect(await service.addUser("u").pending == ["dead", "full", "memory", "open"])
+            #expect(await service.differences().map(\.node).sorted() == ["full", "memory", "open"])
         }
     }
 
