@@ -18,7 +18,7 @@ def surface_of_this_build() -> Surface:
         name: promises for name, promises in json_answers(ROOT / "Sources").items() if _command(name) in commands
     }
     answers = merge({name: promises for name, promises in shown.items() if name.startswith("json ")}, declared)
-    surface = products(ROOT / "Package.swift") | library(ROOT / "Sources") | commands | settings() | exits()
+    surface = products(ROOT / "Package.swift") | library(ROOT) | commands | settings() | exits()
     return dict(sorted((surface | shown | answers).items()))
 
 

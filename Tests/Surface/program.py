@@ -39,7 +39,17 @@ def command_line() -> Surface:
     done = run("--experimental-dump-help")
     if done.returncode != 0:
         raise ValueError(f"`node --experimental-dump-help` fails: {done.stderr}")
-    return dict(command_items(json.loads(done.stdout)["command"], ""))
+    return without_repeats(dict(command_items(json.loads(done.stdout)["command"], "")))
+
+
+def without_repeats(surface: Surface) -> Surface:
+    """Omits the parser's own flags, and those that `node config` shares with `node`."""
+
+    def is_repeated(name: str) -> bool:
+        is_shared = name.startswith("option node config -") and name.replace(" config", "", 1) in surface
+        return is_shared or name.endswith((" --help", " --version"))
+
+    return {name: promises for name, promises in surface.items() if not is_repeated(name)}
 
 
 def command_items(command: dict[str, Any], parent: str) -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -89,11 +99,10 @@ def _settings_in(text: str) -> Surface:
         from_variables = _configuration(environment=variables | {"DUNLIN_CONFIG": str(empty)})
     surface: Surface = {}
     for key, (value, _) in _configuration().items():
-        if from_file[key][1].startswith(f"{path} line "):
-            surface[f"setting {key}"] = () if value == "-" else (f"default {value}",)
-        variable = from_variables[key][1]
-        if variable.startswith("DUNLIN_"):
-            surface[f"variable {variable}"] = (f"sets {key}",)
+        promises = ["in a file"] if from_file[key][1].startswith(f"{path} line ") else []
+        promises += [source for source in from_variables[key][1:] if source.startswith("DUNLIN_")]
+        if promises:
+            surface[f"setting {key}"] = (*promises, *([] if value == "-" else [f"default {value}"]))
     return surface
 
 

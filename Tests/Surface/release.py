@@ -1,30 +1,34 @@
-"""Adds new items to the records of the released surface. Run `python Tests/Surface/release.py` once per release."""
+"""Records the documented surface of this build. Run `python Tests/Surface/release.py` once per release."""
 
 import sys
+from pathlib import Path
 
 import encoded_names
 from build import surface_of_this_build
 from program import ROOT
-from surface import EXCEPTIONS, RELEASED, compare, format_item, parse, parse_exceptions
+from surface import RELEASED, Surface, compare, documented, format_item, parse
 
-HEADING = (
-    "# What is released, one item a line, with what is promised of it. Written by release.py; nobody else changes it."
-)
+HEADING = "# What the last release's user documentation shows, with its promises. Only release.py changes this file."
+
+
+def record(surface: Surface, root: Path) -> None:
+    """Writes the items that the README, the manual, the examples and the DocC articles below `root` name."""
+    manual = [path for path in root.glob("docs/**/*.md") if "internals" not in path.parts]
+    paths = [root / "README.md", *manual, *root.glob("Examples/Sources/*/*"), *root.glob("Sources/**/*.docc/**/*.md")]
+    shown = documented(surface, "\n".join(path.read_text() for path in paths))
+    RELEASED.write_text("\n".join([HEADING, *(format_item(*item) for item in sorted(shown.items()))]) + "\n")
 
 
 def main() -> int:
-    released = parse(RELEASED.read_text()) if RELEASED.exists() else {}
     current = surface_of_this_build()
     names = encoded_names.in_sources(ROOT / "Sources")
-    problems = compare(released, current, parse_exceptions(EXCEPTIONS.read_text()))
+    problems = compare(parse(RELEASED.read_text()), current, (ROOT / "CHANGELOG.md").read_text())
     problems += encoded_names.compare(encoded_names.parse(encoded_names.RECORD.read_text()), names)
     if problems:
-        print(*problems, "Nothing is written: this build breaks what is released.", sep="\n", file=sys.stderr)
+        print(*problems, "Nothing is written: this build breaks the last release.", sep="\n", file=sys.stderr)
         return 1
-    lines = [HEADING, *(format_item(name, promises) for name, promises in current.items())]
-    RELEASED.write_text("\n".join(lines) + "\n")
+    record(current, ROOT)
     encoded_names.RECORD.write_text(encoded_names.format_record(names))
-    print(f"{len(current)} items are released, {len(current.keys() - released.keys())} of them new")
     return 0
 
 

@@ -17,8 +17,6 @@ HEAD = re.compile(
 )
 # An attribute, with at most one level of nested parentheses, or a compiler directive.
 PREFIX = re.compile(r"@[\w.]+(?:\((?:[^()]|\([^()]*\))*\))?|#[^\n]*")
-# A re-export of a whole module, as opposed to one of its declarations.
-REEXPORT: re.Pattern[str] = re.compile(r"@_exported\s+(?:public\s+)?import\s+(\w+)\s*$", re.MULTILINE)
 # A line that begins like this continues the previous one. A line that ends like this continues on the next.
 GOES_ON_WITH = re.compile(r"\s*(?:where\b|throws\b|async\b|->|[{.?:]|&&|\|\||[+-] )")
 GOES_ON_AFTER = ("=", ",", ":", "->", "&&", "||", "+", "-")
@@ -82,11 +80,6 @@ def declarations(texts: Iterable[str], *, local_types: bool = False) -> list[Dec
     """All declarations in the texts of some files, outside of functions; with `local_types`, also the types in them."""
     sources = [_strip(text) for text in texts]
     return [found for source in sources for found in _declarations(source, source.text, _Scope(), local_types)]
-
-
-def reexports(texts: Iterable[str]) -> set[str]:
-    """The modules that these files re-export."""
-    return {module for text in texts if "@_exported" in text for module in REEXPORT.findall(_strip(text).text)}
 
 
 def split(text: str, separator: str = ",") -> list[str]:

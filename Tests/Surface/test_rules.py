@@ -4,113 +4,27 @@ import pytest
 
 from json_answers import Answers
 from program import command_items
-from surface import compare, parse, parse_exceptions
-from swift_library import public_surface
+from surface import compare, documented, parse
+from swift_library import public_names
 
 LIBRARY = """
-import NIOCore
-
-/// A comment with a { brace.
-public struct Settings: Sendable, Hashable {
-    public var port = 1883  // "not a string
-    public var greeting: String = "hello { \\(name("}")) }"
-    public private(set) var count: Int { get { 1 } }
-    var hidden = 0
-    public init(port: Int, name: String? = nil) {}
-    public func start(at host: String) async throws -> Int { 1 }
-}
-
-public enum Question: Sendable { case one(Int), two }
-public enum Policy: String { case strict, lax }
-
-public protocol Store: Sendable {
-    func read(_ question: Question) async throws -> [UInt8]
-}
-
-struct Inner {
-    public var unseen = 1
+public struct Broker {
+    public var port = 1883
+    var shards = 1
+    public func stop(after seconds: Int = 0) { let local = 1 }
+    public enum Ending { case expired, abandoned }
 }
 """
 
 
-def changes(old, new, text=LIBRARY):
-    """The problems that are reported when `old` is replaced by `new` in the library's source."""
-    assert text.count(old) == 1, old
-    return compare(public_surface("Broker", [text]), public_surface("Broker", [text.replace(old, new)]))
+def test_only_public_declarations_are_names_of_the_library():
+    names = ["Broker", "Broker.port", "Broker.stop", "Broker.Ending", "Broker.Ending.expired", "Broker.Ending.abandoned"]
+    assert list(public_names([LIBRARY])) == [f"swift {name}" for name in names]
 
 
-def test_a_librarys_public_declarations_are_parsed():
-    assert public_surface("Broker", [LIBRARY]) == parse(
-        """
-swift Broker struct Settings | Sendable | Hashable | Equatable
-swift Broker var Settings.port | : Int | = 1883 | may be set
-swift Broker var Settings.greeting | : String | = "hello { \\(name("}")) }" | may be set
-swift Broker var Settings.count | : Int
-swift Broker init Settings(port: Int, name: String?) | name = nil
-swift Broker func Settings.start(at: String) async throws -> Int
-swift Broker enum Question | Sendable
-swift Broker case Question.one(Int)
-swift Broker case Question.two
-swift Broker enum Policy | String
-swift Broker case Policy.strict
-swift Broker case Policy.lax
-swift Broker protocol Store: Sendable
-swift Broker requirement func Store.read(_: Question) async throws -> [UInt8]
-"""
-    )
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "words"),
-    [
-        ("    public var port = 1883", "    var port = 1883", "gone: swift Broker var Settings.port"),
-        ("port = 1883", "port: UInt16 = 1883", "now: swift Broker var Settings.port | : UInt16"),
-        ("port = 1883", "port = 1884", "now: swift Broker var Settings.port | : Int | = 1884"),
-        ("public var port", "public let port", "changed: swift Broker var Settings.port"),
-        (
-            "    public var port",
-            "    @available(*, unavailable)\n    public var port",
-            "gone: swift Broker var Settings.port",
-        ),
-        ("-> Int { 1 }", "-> Int64 { 1 }", "now: swift Broker func Settings.start(at: String) async throws -> Int64"),
-        ("at host: String", "on host: String", "gone: swift Broker func Settings.start(at: String)"),
-        ("name: String? = nil", "name: String?", "changed: swift Broker init Settings"),
-        ("name: String? = nil", "name: String? = nil, size: Int", "gone: swift Broker init Settings"),
-        ("Sendable, Hashable", "Sendable", "changed: swift Broker struct Settings"),
-        ("case strict, lax", "case strict", "gone: swift Broker case Policy.lax"),
-        ("one(Int), two", "one(Int), two, three", "a switch over all of them"),
-        ("[UInt8]\n", "[UInt8]\n    func close() async\n", "types of others that conform lack it"),
-        ("[UInt8]\n", "[UInt8]?\n", "gone: swift Broker requirement func Store.read"),
-        ("public protocol Store: Sendable", "public protocol Store: Sendable, Hashable", "gone: swift Broker protocol"),
-    ],
-)
-def test_a_removed_or_changed_declaration_is_reported_as_breaking(old, new, words):
-    problems = changes(old, new)
-    assert problems
-    assert words in "\n".join(problems)
-
-
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("port = 1883", "port: Int = 1883"),
-        ("    public var port", "    @available(*, deprecated)\n    public var port"),
-        ("at host: String", "at address: String"),
-        ("name: String? = nil", "name: String? = nil, size: Int = 1"),
-        ("name: String? = nil", "size: Int = 1, name: String? = nil"),
-        ("Sendable, Hashable", "Hashable, Codable, Sendable"),
-        ("case strict, lax", "case strict, lax, none"),
-        ("var hidden = 0", "public var hidden = 0"),
-        ("count: Int { get { 1 } }", "count = 1"),
-        ("struct Inner {\n    public var unseen = 1", "struct Inner {"),
-        (
-            "[UInt8]\n}",
-            "[UInt8]\n    func close() async\n}\nextension Store {\n    public func close() async {}\n}",
-        ),
-    ],
-)
-def test_a_compatible_declaration_change_is_not_reported_as_breaking(old, new):
-    assert changes(old, new) == []
+def test_only_names_that_the_documentation_shows_are_recorded():
+    shown = documented(public_names([LIBRARY]), "Call `Broker.stop()` when it has `expired`.")
+    assert list(shown) == ["swift Broker", "swift Broker.stop"]
 
 
 ANSWER = """
@@ -190,7 +104,7 @@ PORT = option("mqtt-port", defaultValue="1883")
             "now: option node --mqtt-port | takes port | may be left out",
         ),
         (command(PORT | {"kind": "flag"}), "changed: option node --mqtt-port"),
-        (command(PORT, option("key", isOptional=False)), "a command line that worked lacks it"),
+        (command(PORT, option("key", isOptional=False)), "new and required"),
     ],
 )
 def test_a_flag_that_is_gone_or_changed_is_named(today, words):
@@ -203,17 +117,32 @@ def test_a_new_flag_is_not_reported_as_breaking():
     assert compare(command(PORT), command(PORT, option("zone"))) == []
 
 
-def test_only_items_listed_as_exceptions_may_be_removed():
-    released = parse("topic a | whole number\ntopic b | whole number\ntopic c | whole number | = 1")
-    exceptions = parse_exceptions("# It was never published.\ntopic a\n\n# It changes.\ntopic c | = *")
-    assert compare(released, parse("topic b | whole number\ntopic c | whole number | = 2"), exceptions) == []
-    problems = compare(released, parse("topic c | text"), exceptions)
-    assert [problem.splitlines()[0] for problem in problems] == [
-        "gone: topic b | whole number",
-        "changed: topic c | whole number | = 1",
-    ]
+CHANGELOG = """
+### Upgrading from 2.0
+| what changes | what to do |
+| The port is new. | Set `--mqtt-port 1883`. |
+#### Removed names
+| name | replacement |
+| `Broker.stop` | `Broker.port` |
+### Added
+`--zone`
+### Upgrading from 1.0
+#### Removed names
+| `--zone` | |
+"""
 
 
-def test_an_exception_without_a_reason_is_refused():
-    with pytest.raises(ValueError, match="line 3: say in a comment above why"):
-        parse_exceptions("# Of a.\n\ntopic a")
+@pytest.mark.parametrize(
+    ("released", "current", "is_accepted"),
+    [
+        ("swift Broker.stop", "", True),
+        ("swift Broker.port", "", False),
+        ("option node --mqtt-port | default 1883", "option node --mqtt-port | default 1884", True),
+        ("option node --mqtt-port | takes port", "option node --mqtt-port", False),
+        ("option node --mqtt-port", "", False),
+        ("option node --zone | default a", "option node --zone | default b", False),
+        ("option node --zone", "", False),
+    ],
+)
+def test_a_break_is_accepted_only_if_the_newest_upgrade_steps_name_it(released, current, is_accepted):
+    assert (compare(parse(released), parse(current), CHANGELOG) == []) == is_accepted
