@@ -140,10 +140,10 @@ package final class ClusterService: Sendable {
                 configuration,
                 sharedRetained: sharedRetained,
                 transport: transport,
-                generator: generator
-            ) { name, epoch in
-                gossip.confirmDead(name: name, epoch: epoch)
-            }
+                generator: generator,
+                onForgotten: gossip.forget,
+                onDead: gossip.confirmDead
+            )
         }.get()
         if configuration.replicas.count > 0 { try await Self.beginReplication(of: broker, bound, configuration) }
         do {
@@ -173,6 +173,7 @@ package final class ClusterService: Sendable {
     ///
     /// - Parameters:
     ///   - transport: creates the connections; nil for sockets.
+    ///   - onForgotten: called on the link loop when a peer reports that the operator has forgotten a member.
     ///   - onDead: called on the link loop when a member's process is proven dead.
     static func makeLinks(
         of broker: Broker,
@@ -180,6 +181,7 @@ package final class ClusterService: Sendable {
         sharedRetained: RetainedStore? = nil,
         transport: (any LinkTransport)? = nil,
         generator: any RandomNumberGenerator = SystemRandomNumberGenerator(),
+        onForgotten: @escaping (_ name: String) -> Void,
         onDead: @escaping (_ name: String, _ epoch: UInt64) -> Void
     ) -> NIOLoopBound<Links> {
         let loop = broker.linkLoop
@@ -199,7 +201,9 @@ package final class ClusterService: Sendable {
             generator: generator
         )
         hub.workers = LinkWorkers(loops: broker.shardLoops, broker: broker, limits: configuration.links.offload)
-        let (failover, requests): (FailoverCoordinator, PeerRequests) = Self.installDelegates(on: hub)
+        let failover: FailoverCoordinator = FailoverCoordinator(hub, onPeerForgot: onForgotten)
+        let requests: PeerRequests = PeerRequests(hub: hub, failover: failover)
+        hub.requestHandler = requests
         for position in broker.peerPositions { hub.restore(position) }
         failover.startupCheck = configuration.lastBootEpoch.map { StartupFailoverCheck(bootEpoch: $0) }
         let links = NIOLoopBound(Links(host: host, hub: hub, failover: failover, requests: requests), eventLoop: loop)
@@ -234,21 +238,9 @@ package final class ClusterService: Sendable {
         return links
     }
 
-    /// Creates the delegates that every node's transport has, with or without replication. The hub retains them.
-    static func installDelegates(on hub: LinkHub) -> (FailoverCoordinator, PeerRequests) {
-        let failover: FailoverCoordinator = FailoverCoordinator(hub)
-        let requests: PeerRequests = PeerRequests(hub: hub, failover: failover)
-        hub.admission = failover
-        hub.lifecycle = failover
-        hub.routePolicy = failover
-        hub.requestHandler = requests
-        return (failover, requests)
-    }
-
-    /// From now on, reports the members that are proven dead to this gossip node.
+    /// From now on, reports the members that are proven dead or forgotten to this gossip node.
     package func follow(_ gossip: GossipNode) {
         self.gossip.set(gossip)
-        self.loop.execute { [gossip = self.gossip] in self.state.value.failover.members.onForgotten = gossip.forget }
     }
 
     /// Sends the queued messages and closes all links gracefully. The replicas receive everything that is stored by
@@ -377,7 +369,7 @@ extension ClusterService.Links {
             let address = try? SocketAddress(ipAddress: member.address, port: Int(port))
         else { return self.hub.memberDeparted(name: member.name, epoch: member.bootEpoch ?? .max) }
         let directory: DataDirectoryID? = member.tags[ClusterService.directoryTag].flatMap(DataDirectoryID.init)
-        guard self.failover.records.admit(NodeID(name: member.name, epoch: epoch), directory: directory) else {
+        guard self.failover.members.admit(NodeID(name: member.name, epoch: epoch), directory: directory) else {
             return self.hub.memberDeparted(name: member.name, epoch: epoch)
         }
         if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }

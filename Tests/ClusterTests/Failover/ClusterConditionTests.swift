@@ -25,30 +25,30 @@ struct ClusterConditionTests {
     func absences(hasLeft: Bool) {
         var witness = FailoverCore()
         witness.onAbsent("a", now: self.start)
-        if hasLeft { witness.onLeft("a", now: self.start) }
+        if hasLeft { witness.members.onLeft(NodeID(name: "a", epoch: 1), now: self.start) }
         let later: NIODeadline = self.start + .hours(23)
         var core = FailoverCore()
-        core.learn(witness.absentMembers(at: later), now: later)
+        core.learn(witness.members.recentAbsences(at: later), now: later)
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], now: later)
         core.learn([AbsentMember(name: "b", ageSeconds: .max, hasLeft: false)], now: later)
         core.onTime(later, isSettled: true)
         #expect(core.isHealthy(at: later) == hasLeft)
-        #expect(core.retainsHistory)
+        #expect(core.members.hasRecentAbsence)
         core.onTime(later + .hours(1), isSettled: true)
-        #expect(!core.retainsHistory)
-        witness.onLinked("a")
-        #expect(!witness.retainsHistory)
+        #expect(!core.members.hasRecentAbsence)
+        witness.members.onLinkUp("a")
+        #expect(!witness.members.hasRecentAbsence)
     }
 
     @Test("a node that only presumes a member to be absent does not tell its peers until a peer confirms the absence")
     func presumed() {
         var core = FailoverCore()
         core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)
-        #expect(core.retainsHistory)
-        #expect(core.absentMembers(at: self.start).isEmpty)
+        #expect(core.members.hasRecentAbsence)
+        #expect(core.members.recentAbsences(at: self.start).isEmpty)
         let report = [AbsentMember(name: "a", ageSeconds: 60, hasLeft: true)]
         core.learn(report, now: self.start)
-        #expect(core.absentMembers(at: self.start) == report)
+        #expect(core.members.recentAbsences(at: self.start) == report)
     }
 
     @Test("a list of unreachable members has a fixed encoding, and a truncated or oversized one is rejected")

@@ -78,7 +78,7 @@ struct EarlyAdoptionTests {
     func health(isForgotten: Bool) {
         var core = FailoverCore()
         core.onAbsent("a", now: self.at(.zero))
-        if isForgotten { core.onForgotten("a") }
+        if isForgotten { core.members.onForgotten("a") }
         core.onTime(self.at(.hours(23)), isSettled: true)
         #expect(core.isHealthy(at: self.at(.hours(23))) == isForgotten)
         core.onTime(self.at(.hours(24)), isSettled: true)

@@ -1,5 +1,6 @@
 import DunlinClusterCore
 import DunlinClusterTypes
+import NIOCore
 import Testing
 
 @Suite("Member records")
@@ -33,25 +34,46 @@ struct MemberRecordsTests {
     func replacement(mayBeStale: Bool?, isEstablished: Bool) {
         var core = FailoverCore()
         if let mayBeStale { core.note(LinkHello.FailoverRecord(epoch: 100, batch: 1, mayBeStale: mayBeStale), of: "b") }
-        var records = MemberRecords()
-        records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
-        records.onLinked(self.process(200), directory: DataDirectoryID(value: 2), ownEpoch: 1)
-        records.update(from: core) { _ in isEstablished }
+        var table = MemberTable()
+        table.onReport(from: self.process(100), isDurable: true, directory: self.old, ownEpoch: 1)
+        table.onReport(from: self.process(200), isDurable: true, directory: DataDirectoryID(value: 2), ownEpoch: 1)
+        table.retireRecovered(by: core.failoverRecords) { _ in isEstablished }
         let isSafe = mayBeStale == false || mayBeStale == true && isEstablished
-        #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
+        #expect(table.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 
     @Test("once a node learns that a member was forgotten, that member cannot restart with the same data directory")
     func forgetting() {
-        var records = MemberRecords()
-        records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
-        var peer = records
-        records.onForgotten("b")
-        peer.learn(records.retired) { _ in false }
-        #expect(peer.members.isEmpty)
+        var table = MemberTable()
+        table.onReport(from: self.process(100), isDurable: true, directory: self.old, ownEpoch: 1)
+        var peer = table
+        table.onForgotten("b")
+        peer.learn(table.retired) { _ in false }
+        #expect(peer.durable.isEmpty)
         #expect(peer.isRetired(self.old, usedBy: self.process(200)))
         #expect(!peer.isRetired(self.old, usedBy: self.process(100)))
         #expect(!peer.isRetired(DataDirectoryID(value: 2, origin: 1), usedBy: self.process(200)))
+    }
+
+    @Test("a graceful departure is noted in every stored and transmitted form, and a restart restores the stored ones")
+    func forms() {
+        var core = FailoverCore()
+        let now = NIODeadline.uptimeNanoseconds(1)
+        core.members.register.onPresent(self.process(100), address: "b:1")
+        core.members.onReport(from: self.process(100), isDurable: true, directory: self.old, ownEpoch: 1)
+        core.members.onStoresSessions(self.process(100))
+        core.members.onIdle("b")
+        core.members.onLeft(self.process(100), now: now)
+        #expect(core.members.recentAbsences(at: now) == [AbsentMember(name: "b", ageSeconds: 0, hasLeft: true)])
+        #expect(core.members.rosterText == "2 100 b")
+        let records = MemberRecords(core)
+        #expect(records.members["b"]?.hasLeft == true && records.register?.entries["b"]?.hasLeft == true)
+
+        var restarted = FailoverCore()
+        restarted.members.restore(records, ownName: "a")
+        #expect(MemberRecords(restarted) == records)
+        let isExpected: [Bool] = [false, true].map { isPeer in restarted.members.expectsReturn { _ in isPeer } }
+        #expect(isExpected == [true, false])
     }
 
     @Test(

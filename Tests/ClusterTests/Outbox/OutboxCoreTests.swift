@@ -1,4 +1,5 @@
 import LocalBroker
+import NIOCore
 import Testing
 
 @testable import DunlinClusterCore
@@ -56,25 +57,25 @@ struct OutboxCoreTests {
 
     @Test("after a member leaves, the outbox keeps waiting for it only if it had persistent subscriptions")
     func roster() {
-        var roster = MemberRoster()
-        roster.onLinked(self.member)
-        roster.onUnlinked(self.member.name, hasPersistentRoutes: true)
-        roster.onLeft(self.member)
-        roster.learn(.init(NodeID(name: self.member.name, epoch: 6), .released))
-        #expect(roster.text == "1 7 b 2")
-        roster.onUnlinked(self.member.name, hasPersistentRoutes: false)
-        roster.onLeft(self.member)
-        roster.learn(.init(self.member, .active))
-        #expect(roster.text == "2 7 b 2")
-        roster.learn(.init(NodeID(name: self.member.name, epoch: 8), .active))
-        #expect(MemberRoster(text: "9 1 x\n1 8 b 2\n1") == roster)
+        var table = MemberTable()
+        table.onStoresSessions(self.member)
+        table.onLeft(self.member, now: .uptimeNanoseconds(1))
+        table.learn(RosterEntry(NodeID(name: self.member.name, epoch: 6), .released))
+        #expect(table.rosterText == "1 7 b 2")
+        table.onIdle(self.member.name)
+        table.onLeft(self.member, now: .uptimeNanoseconds(1))
+        table.learn(RosterEntry(self.member, .active))
+        #expect(table.rosterText == "2 7 b 2")
+        table.learn(RosterEntry(NodeID(name: self.member.name, epoch: 8), .active))
+        #expect(RosterEntry.parse("9 1 x\n1 8 b 2\n1") == table.sortedRoster)
     }
 
     @Test("the outbox's member roster stays bounded as hosts are replaced, and keeps members that may have sessions")
     func bound() {
-        var roster = MemberRoster()
-        roster.onLinked(self.member)
-        for epoch: UInt64 in 10..<280 { roster.learn(.init(NodeID(name: "\(epoch)", epoch: epoch), .released)) }
-        #expect(roster.all.count == 257 && roster[self.member.name]?.state == .active && roster["10"] == nil)
+        var table = MemberTable()
+        table.onStoresSessions(self.member)
+        for epoch: UInt64 in 10..<280 { table.learn(RosterEntry(NodeID(name: "\(epoch)", epoch: epoch), .released)) }
+        #expect(table.roster.count == 257)
+        #expect(table.roster[self.member.name]?.state == .active && table.roster["10"] == nil)
     }
 }

@@ -283,7 +283,8 @@ struct RunningNode: Sendable {
             if log == nil { logger.logLevel = .critical }
             let hub = LinkHub(loop: loop, configuration: final, host: node, logger: logger)
             hub.observer = node
-            let (failover, _) = ClusterService.installDelegates(on: hub)
+            let failover = FailoverCoordinator(hub) { _ in }
+            hub.requestHandler = PeerRequests(hub: hub, failover: failover)
             failover.observer = node
             let bound = NIOLoopBound((node, hub), eventLoop: loop)
             return hub.listen(host: "127.0.0.1", port: port).map { (bound, $0) }

@@ -58,7 +58,7 @@ extension ClusterSimulation {
                 "histories": sessions.map(\.clientID.text),
                 "backlogs": process.hub.absentPeers.keys + process.failover.orphaned.keys.map(\.name),
                 "promoted replicas": process.failover.promotedReplicas.keys.map(\.name),
-                "absences": process.failover.records.absent.keys
+                "absences": process.failover.members.absentDurable.keys
                     + (process.failover.outbox?.members.missing.map(\.name) ?? []),
                 "an outbox": process.failover.outbox?.queue.segments.map(\.progress.member.name) ?? [],
             ]

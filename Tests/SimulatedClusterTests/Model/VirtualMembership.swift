@@ -152,7 +152,7 @@ final class VirtualMembership {
             if target.tags[ReplicaConfiguration.countTag] != nil { process.broker.enableReconciliation() }
             if self.simulation.profile == .machines {
                 process.failover.members.addresses[target.name] = address.ipAddress
-                if !process.failover.records.admit(
+                if !process.failover.members.admit(
                     NodeID(name: target.name, epoch: epoch),
                     directory: target.directoryID
                 ) {

@@ -245,10 +245,10 @@ final class VirtualNode: @unchecked Sendable {
             of: broker,
             configuration,
             transport: transport,
-            generator: SplitMix64(seed: self.simulation.generator.next())
-        ) { [unowned self] name, epoch in
-            self.simulation.membership.confirmDead(name, epoch: epoch, by: self)
-        }
+            generator: SplitMix64(seed: self.simulation.generator.next()),
+            onForgotten: { _ in },
+            onDead: { [unowned self] in self.simulation.membership.confirmDead($0, epoch: $1, by: self) }
+        )
         if self.hasReplicas {
             configuration.replicas = replicas
             links.value.beginReplication(

@@ -110,7 +110,7 @@ extension ClusterSimulation {
                     guard let failover = node.process?.failover else { return false }
                     return failover.core.pendingPromotions == Set(failover.core.promotedReplicaRecords.keys)
                         && failover.core.promotedReplicaRecords.keys.allSatisfy { primary in
-                            failover.members.register.entries[primary.name].map {
+                            failover.core.members.register.entries[primary.name].map {
                                 $0.epoch != primary.epoch || $0.isAdopted
                             } != false
                         }

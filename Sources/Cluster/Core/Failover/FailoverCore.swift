@@ -3,6 +3,18 @@ package import NIOCore
 
 /// What one node knows about the failovers in its cluster, and the decisions that follow from it.
 ///
+/// Every node follows every failover, because its backlog for the failed primary must reach the right promoted replica.
+/// A failover passes through three properties:
+///
+/// 1. `heldReplicas`: a member has announced that it would promote the primary's replica. Publishers wait for that.
+/// 2. `promotedReplicas`: the host has announced the promotion. `admit` chooses among several in the same way on every
+///    node.
+/// 3. `failoverRecords`: the sessions have been handed over. The record tells a restarted primary to discard its
+///    sessions, and makes older replicas outdated.
+///
+/// A failover, a failed member (`MemberTable`) or a replica that is out of sync is a *disturbance*: it can leave a session
+/// with two copies. Sessions keep ledgers until the cluster is *healthy* again.
+///
 /// A value without I/O or clock. `FailoverCoordinator` drives it.
 package struct FailoverCore: Sendable {
     /// What to do about a newly announced promoted replica.
@@ -18,8 +30,6 @@ package struct FailoverCore: Sendable {
 
     /// How many completed failovers are remembered.
     private static let failoverRecordsMax: Int = 1_000
-    /// How long this type remembers an absence. `MemberRecords` has no such limit for members with a data directory.
-    private static let absenceMax: TimeAmount = .hours(24)
     /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
     package static let recoveryTime: TimeAmount = .minutes(1)
 
@@ -39,10 +49,7 @@ package struct FailoverCore: Sendable {
     package var promoting: [NodeID: LinkHello.FailoverRecord] = [:]
     /// The primaries whose replicas each reachable member would promote, by member.
     package var heldReplicas: [String: [NodeID]] = [:]
-    /// Members that have failed or left, and until when they are expected to return.
-    private var absences: [String: (until: NIODeadline, hasLeft: Bool, isPresumed: Bool)] = [:]
-    /// The members that had left before this process started, and have not linked since.
-    private var storedDepartures: Set<String> = []
+    package var members: MemberTable = MemberTable()
     /// Another node may hold a replica of this node, made by the current process or an earlier one.
     package var hasHadReplica: Bool = false
     private var disturbedUntil: NIODeadline = .distantPast
@@ -139,7 +146,7 @@ package struct FailoverCore: Sendable {
     /// The primaries whose replicas are promoted, or are expected to be by a reachable member.
     package var pendingPromotions: Set<NodeID> {
         let expected: [NodeID] = self.heldReplicas.values.joined().filter { primary in
-            self.absences[primary.name] != nil && !self.isRecovered(primary)
+            self.members.isRecentlyAbsent(primary.name) && !self.isRecovered(primary)
         }
         return Set(self.promotedReplicaRecords.keys).union(expected)
     }
@@ -171,64 +178,17 @@ package struct FailoverCore: Sendable {
 
     // MARK: Members
 
-    package mutating func onLinked(_ name: String) {
-        self.storedDepartures.remove(name)
-        self.absences[name] = nil
-    }
-
     package mutating func onAbsent(_ name: String, now: NIODeadline) {
         self.heldReplicas[name] = nil
-        self.absences[name] = (until: now + Self.absenceMax, hasLeft: false, isPresumed: false)
+        self.members.onAbsent(name, now: now)
     }
 
-    package mutating func onLeft(_ name: String, now: NIODeadline) {
-        self.absences[name] = (until: now + Self.absenceMax, hasLeft: true, isPresumed: false)
-    }
-
-    /// Adds absences that this process has not observed itself. An absence that is already known is replaced only if it
-    /// was presumed.
-    ///
-    /// - Parameter isPresumed: the ages of the absences are unknown. Such absences are not sent to peers, and a peer's
-    ///   report replaces them.
-    package mutating func learn(_ members: [AbsentMember], isPresumed: Bool = false, now: NIODeadline) {
-        for member in members {
-            if isPresumed, member.hasLeft { self.storedDepartures.insert(member.name) }
-            let hasRoom: Bool = self.absences.count < AbsentMember.countMax
-            guard self.absences[member.name]?.isPresumed ?? hasRoom else { continue }
-            let remaining: TimeAmount = Self.absenceMax - TimeAmount.seconds(Int64(member.ageSeconds))
-            guard remaining > .zero else { continue }
-            self.absences[member.name] = (until: now + remaining, hasLeft: member.hasLeft, isPresumed: isPresumed)
-            if !member.hasLeft { self.onDisturbance(now: now) }
+    /// Adds absences that this process has not observed itself.
+    package mutating func learn(_ absent: [AbsentMember], isPresumed: Bool = false, now: NIODeadline) {
+        for member in absent {
+            let isAdded: Bool = self.members.learn(member, isPresumed: isPresumed, now: now)
+            if isAdded, !member.hasLeft { self.onDisturbance(now: now) }
         }
-    }
-
-    /// The most recent absences. Their ages are rounded up, so that passing them on does not prolong them.
-    package func absentMembers(at now: NIODeadline) -> [AbsentMember] {
-        var members: [AbsentMember] = []
-        for (name, absence) in self.absences where absence.until > now && !absence.isPresumed {
-            let remaining: TimeAmount = absence.until - now
-            let age: Int64 = Self.absenceMax.nanoseconds - remaining.nanoseconds
-            let seconds: Int64 = (age + 999_999_999) / 1_000_000_000
-            members.append(AbsentMember(name: name, ageSeconds: UInt32(clamping: seconds), hasLeft: absence.hasLeft))
-        }
-        members.sort { ($0.ageSeconds, $0.name) < ($1.ageSeconds, $1.name) }
-        return Array(members.prefix(AbsentMember.countMax))
-    }
-
-    /// The members that left before this process started, and have not linked since. This node may have forgotten their
-    /// failovers when it restarted.
-    package var earlierDepartures: [AbsentMember] {
-        let names: [String] = Array(self.storedDepartures.sorted().prefix(AbsentMember.countMax))
-        return names.map { AbsentMember(name: $0, ageSeconds: AbsentMember.unknownAge, hasLeft: true) }
-    }
-
-    /// Whether stored session histories are still needed. The cluster can be healthy without a member that has left,
-    /// because that member receives no new messages. The member may still return with old messages, however.
-    package var retainsHistory: Bool { !self.absences.isEmpty }
-
-    /// Removes the absence of a forgotten member, which will not return with copies of sessions.
-    package mutating func onForgotten(_ name: String) {
-        self.absences[name] = nil
     }
 
     // MARK: Health
@@ -250,9 +210,8 @@ package struct FailoverCore: Sendable {
 
     /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.
     package mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
-        self.absences = self.absences.filter { $0.value.until > now }
-        let isFailingOver: Bool =
-            self.absences.values.contains(where: { !$0.hasLeft }) || !self.promotedReplicaRecords.isEmpty
+        self.members.onTime(now)
+        let isFailingOver: Bool = self.members.hasRecentFailure || !self.promotedReplicaRecords.isEmpty
         if isFailingOver || !isSettled && !self.isHealthy(at: now) { self.onDisturbance(now: now) }
     }
 

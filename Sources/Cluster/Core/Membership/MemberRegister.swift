@@ -1,11 +1,11 @@
-package import DunlinClusterTypes
+import DunlinClusterTypes
 
-/// The replicated part of the member records: who belongs to the cluster, and who has left, been replaced or been
+/// The replicated part of `MemberTable`: who belongs to the cluster, and who has left, been replaced or been
 /// forgotten.
 ///
 /// Gossip remembers a dead member only for a limited time. A repair can take months, however, and the
 /// operator must be alerted for all that time, whichever nodes restart or join. Each node therefore stores this
-/// register, and sends it to its peers: all of it on each new link, and then its changes (`RegisterKeeper`).
+/// register, and sends it to its peers: all of it on each new link, and then its changes (`MemberKeeper`).
 ///
 /// An `Entry` records facts about a member, such as that it has left. A `FormerDirectory` records that a member has
 /// returned with another data directory, and whether the sessions in the previous one are accounted for. Whether a
@@ -27,7 +27,7 @@ package import DunlinClusterTypes
 /// - Two new nodes replace the same member. The first name in sort order wins, and the other node chooses again.
 /// - The register is full. It drops the oldest items, beginning with those that need no attention.
 ///
-/// A value without I/O or clock. `MemberRecordKeeper` stores it, and `docs/internals/absent-members.md` has its format.
+/// A value without I/O or clock. `MemberKeeper` stores it, and `docs/internals/absent-members.md` has its format.
 package struct MemberRegister: Codable, Hashable, Sendable {
     package struct Entry: Codable, Hashable, Sendable {
         /// Rises whenever the member returns, which clears the facts below. It is 1 for a new name, and 0 for an entry
@@ -105,7 +105,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         self.trim()
     }
 
-    package mutating func onLeft(_ name: String) {
+    mutating func onLeft(_ name: String) {
         self.entries[name]?.hasLeft = true
     }
 
@@ -120,19 +120,19 @@ package struct MemberRegister: Codable, Hashable, Sendable {
     }
 
     /// - Parameter name: the name of a member, or the label of a former directory.
-    package mutating func onForgotten(_ name: String) {
+    mutating func onForgotten(_ name: String) {
         self.entries[name]?.isForgotten = true
         self.directories[name]?.isSettled = true
         self.settleDirectories { $0.name == name }
     }
 
-    package mutating func onDirectoryReplaced(_ id: UInt64, of process: NodeID, hadSessions: Bool) {
+    mutating func onDirectoryReplaced(_ id: UInt64, of process: NodeID, hadSessions: Bool) {
         let directory = FormerDirectory(member: process.name, epoch: process.epoch, isSettled: !hadSessions)
         self.add(directory, as: Self.label(ofDirectory: id, of: process.name))
         self.trim()
     }
 
-    package mutating func onDirectoryInUse(_ directory: DataDirectoryID, by member: String) {
+    mutating func onDirectoryInUse(_ directory: DataDirectoryID, by member: String) {
         for id in [directory.value, directory.origin].compactMap(\.self) {
             self.directories[Self.label(ofDirectory: id, of: member)]?.isSettled = true
         }

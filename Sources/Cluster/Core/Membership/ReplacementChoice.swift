@@ -3,7 +3,7 @@ package import NIOCore
 /// Decides which member a node with a new name replaces. A node replaces at most one member, and only during its first
 /// hour.
 ///
-/// A value without I/O or clock. `RegisterKeeper` drives it.
+/// A value without I/O or clock. `MemberKeeper` drives it.
 package struct ReplacementChoice: Sendable {
     private static let period: TimeAmount = .hours(1)
     /// A node that joins fewer running members than this is assumed to add redundancy, so it replaces none of them.

@@ -9,9 +9,9 @@ package struct OutboxReport: Hashable, Sendable {
     /// The node may still redirect messages, so sessions must keep their ledgers.
     package var hasMessages: Bool
     /// The members in the node's roster with which the node is not linked.
-    package var absent: [MemberRoster.Entry]
+    package var absent: [RosterEntry]
 
-    package init(isDurable: Bool, hasMessages: Bool, absent: [MemberRoster.Entry]) {
+    package init(isDurable: Bool, hasMessages: Bool, absent: [RosterEntry]) {
         self.isDurable = isDurable
         self.hasMessages = hasMessages
         self.absent = Array(absent.prefix(Self.absentMax))
@@ -35,10 +35,10 @@ package struct OutboxReport: Hashable, Sendable {
         self.init(isDurable: flags & 1 != 0, hasMessages: flags & 2 != 0, absent: [])
         for _ in 0..<count {
             let node = NodeID(name: try reader.name(), epoch: try reader.linkInteger())
-            guard let state = MemberRoster.State(rawValue: try reader.integer()) else {
+            guard let state = RosterEntry.State(rawValue: try reader.integer()) else {
                 throw LinkError(.malformed, "unknown member state in an outbox report")
             }
-            self.absent.append(MemberRoster.Entry(node, state))
+            self.absent.append(RosterEntry(node, state))
         }
     }
 }

@@ -16,7 +16,7 @@ extension ClusterService {
         // the tables of those new replicas, because the wait above has already covered the known ones.
         let overdue: Set<NodeID> = await self.run { self.state.value.failover.promotedReplicasWithoutTables } ?? []
         await self.wait(atMost: timeout) { links in
-            links.failover.outbox?.routeExchange.request(forAllIn: links.failover.members.register)
+            links.failover.outbox?.routeExchange.request(isStarting: true)
             let hasTables: Bool = links.failover.promotedReplicasWithoutTables.isSubset(of: overdue)
             return links.hub.isStartAbandoned || (hasTables && links.failover.outbox?.routeExchange.isWaiting != true)
         }
@@ -50,7 +50,7 @@ extension ClusterService {
 
     /// The absent members with a data directory, for which this node keeps deletions and ended sessions.
     package func absentDurableMembers() async -> Set<String> {
-        await self.run { Set(self.state.value.failover.records.absent.keys) } ?? []
+        await self.run { Set(self.state.value.failover.members.absentDurable.keys) } ?? []
     }
 
     /// Whether each peer has a data directory, for the peers that have reported it.
@@ -60,7 +60,7 @@ extension ClusterService {
 
     /// Calls `body` on the link loop if a peer reports that this node's data directory was replaced or forgotten.
     package func onDataRetired(_ body: @escaping @Sendable () -> Void) {
-        self.loop.execute { self.state.value.failover.records.onOwnDataRetired = body }
+        self.loop.execute { self.state.value.failover.members.onOwnDataRetired = body }
     }
 
     /// Treats an unreachable member as permanently dead.

@@ -17,11 +17,11 @@ extension FailoverCoordinator: LinkAdmission {
         self.finishStartupCheckIfAllHeard()
     }
 
-    func hasRetiredData(_ node: NodeID) -> Bool { self.records.isRefused(node) }
+    func hasRetiredData(_ node: NodeID) -> Bool { self.members.isRefused(node) }
 
-    func onOwnDataRetired() { self.records.onRefused() }
+    func onOwnDataRetired() { self.members.onRefused() }
 
-    func onRetired(_ directories: [RetiredDirectory]) { self.records.onRetired(directories) }
+    func onRetired(_ directories: [RetiredDirectory]) { self.members.onRetired(directories) }
 
     func isMember(_ name: String) -> Bool { !self.isPromotedReplica(name) }
 
@@ -40,7 +40,7 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func willAddPeer(_ node: NodeID) {
-        if !self.isPromotedReplica(node.name) { self.records.onProcess(node) }
+        if !self.isPromotedReplica(node.name) { self.members.onProcess(node) }
         self.dismissPromotedReplica(of: node)
         self.backlogs.countUnsafe()
     }
@@ -85,7 +85,7 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
         peer.hasStorage = report.isDurable
-        self.records.onLinked(NodeID(name: peer.name, epoch: peer.epoch), isDurable: report.isDurable)
+        self.members.onReport(from: NodeID(name: peer.name, epoch: peer.epoch), isDurable: report.isDurable)
         self.outbox?.onReport(report, from: peer)
     }
 
@@ -93,7 +93,6 @@ extension FailoverCoordinator: PeerLifecycle {
         switch message {
         case .register(let json):
             self.members.onRegister(json, from: peer.name)
-            self.records.update()
             self.outbox?.routeExchange.onAvailable(peer)
         case .routesRequest: self.outbox?.routeExchange.respond(to: peer)
         case .routes(let routes): self.outbox?.onRoutes(routes, areAll: true)
@@ -115,9 +114,8 @@ extension FailoverCoordinator: PeerLifecycle {
         self.outbox?.onPeerLost(process)
         self.endPromotedReplicas(at: peer.name, hasLeft: isDead)
         self.connectPromotedReplica(of: process)
-        self.records.onPeerLost(peer.name, hasLeft: hasLeft)
-        if hasLeft { self.outbox?.members.roster.onLeft(process) }
-        if isDead { self.onProvenDead(process, hasLeft: hasLeft) }
+        self.members.onPeerLost(process, hasLeft: hasLeft)
+        if isDead { self.onProvenDead(process) }
         self.promotions?.onPeerLost(process, isDead: isDead, address: peer.outgoing.address)
     }
 

@@ -87,7 +87,7 @@ extension FailoverCoordinator {
         self.core.promotedReplicas[primary]?.isOver = true
         if isDone, self.hub.peers[primary.name]?.epoch != primary.epoch {
             self.core.note(known.notice.failoverRecord, of: primary.name, at: known.host)
-            self.records.update()
+            self.members.update()
         }
         let wasLinked: Bool = (self.hub.peers[node.name]?.outgoing.connects ?? 0) > 0
         // No other promoted replica will need the primary's backlog.
@@ -194,7 +194,7 @@ extension FailoverCoordinator {
                 self.broker?.onAdopted(
                     epoch: failoverRecord.epoch,
                     batch: failoverRecord.batch,
-                    isOnlyPartner: self.records.isPair
+                    isOnlyPartner: self.core.members.durable.count == 1
                 )
             }
             if let member: LinkPeer = self.hub.peers[name], member.outgoing.isResponsive,
@@ -442,7 +442,7 @@ extension FailoverCoordinator {
             self.outbox?.returningMember = primary
             self.core.failoverRecords[primary.name] = nil
             self.absentAtPartitionEnd = Set(
-                self.records.absent.filter { !self.hasFailedOver(NodeID(name: $0, epoch: $1.epoch)) }.keys
+                self.members.absentDurable.filter { !self.hasFailedOver(NodeID(name: $0, epoch: $1.epoch)) }.keys
             )
         }
         self.absentAtPartitionEnd.remove(primary.name)

@@ -22,8 +22,8 @@ final class FailoverCoordinator {
     var hostedReplicas: HostedReplicas?
     var promotions: PromotionShell?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
-    private(set) lazy var records = MemberRecordKeeper(self)
-    private(set) lazy var members: RegisterKeeper = RegisterKeeper(self)
+    private(set) lazy var members: MemberKeeper = MemberKeeper(self, onPeerForgot: self.onPeerForgot)
+    private let onPeerForgot: (_ member: String) -> Void
     private lazy var volumes = VolumeReporter(self)
     /// Nil without a broker.
     private(set) var outbox: OutboxCoordinator?
@@ -60,9 +60,14 @@ final class FailoverCoordinator {
     /// Whether this node is a promoted replica that at some time lacked the routes to some sessions of other members.
     var hasLackedRoutes: Bool = false
 
-    init(_ hub: LinkHub) {
+    /// Installs the coordinator as a delegate of the hub, which retains it.
+    init(_ hub: LinkHub, onPeerForgot: @escaping (_ member: String) -> Void) {
         self.hub = hub
+        self.onPeerForgot = onPeerForgot
         self.nextSweep = hub.loop.now + FailoverCore.recoveryTime
+        hub.admission = self
+        hub.lifecycle = self
+        hub.routePolicy = self
     }
 
     var promotedReplicas: [NodeID: KnownPromotion] { self.core.promotedReplicas }
@@ -86,7 +91,7 @@ final class FailoverCoordinator {
 
     /// Restores the stored state at startup. Members from before the restart count as absent until they are linked.
     func onStart(of broker: Broker) {
-        self.records.restore(broker.storedMemberRecords, known: broker.storedMembers)
+        self.members.restore(broker.storedMemberRecords, known: broker.storedMembers)
         let outbox = OutboxCoordinator(self, broker: broker)
         outbox.restore()
         self.outbox = outbox
@@ -111,11 +116,11 @@ final class FailoverCoordinator {
 
     func onLinkUp(_ name: String) {
         guard !self.isPromotedReplica(name) else { return }
-        self.core.onLinked(name)
+        self.core.members.onLinkUp(name)
         self.mergeDeadline = self.hub.loop.now + Self.mergeTimeout
-        self.records.onLinkUp(name)
+        self.members.sendRetired(to: name)
         self.outbox?.onLinkUp(name)
-        self.members.onLinkUp(name)
+        self.members.send(self.core.members.register, to: [name])
     }
 
     /// A peer has been declared dead, has left, or has restarted.
@@ -125,7 +130,7 @@ final class FailoverCoordinator {
         let now: NIODeadline = self.hub.loop.now
         self.outbox?.onUnlinked(peer)
         if peer.outgoing.primary == nil, !self.isPromotedReplica(peer.name) {
-            self.broker?.onMemberLost(peer.name, epoch: peer.epoch, isOnly: !self.core.retainsHistory)
+            self.broker?.onMemberLost(peer.name, epoch: peer.epoch, isOnly: !self.core.members.hasRecentAbsence)
             self.core.onAbsent(peer.name, now: now)
         }
         self.onDisturbance()
@@ -145,9 +150,8 @@ final class FailoverCoordinator {
 
     /// A process is proven dead. It may have ended long ago behind a partition, and its clients may be connected again.
     /// Their provisional sessions must therefore be merged before any postponed will is released.
-    func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
+    func onProvenDead(_ node: NodeID) {
         guard !self.isPromotedReplica(node.name) else { return }
-        if hasLeft { self.core.onLeft(node.name, now: self.hub.loop.now) }
         self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergeTimeout
     }
 
@@ -183,9 +187,9 @@ final class FailoverCoordinator {
         self.broker?.setClusterCondition(
             isHealthy: self.core.isHealthy(at: self.hub.loop.now),
             hasUnreachableMembers: self.hasUnresponsiveMembers || lacksMembers,
-            retainsHistory: self.core.retainsHistory || !self.records.absent.isEmpty
+            retainsHistory: self.core.members.expectsReturn(isPeer: self.hub.isPeer)
         )
-        self.records.update()
+        self.members.update()
     }
 
     func onHeartbeat(now: NIODeadline) {
@@ -206,8 +210,8 @@ final class FailoverCoordinator {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
-        if self.mergeDeadline <= now, self.replacedPrimary == nil, !self.core.retainsHistory,
-            self.records.absent.isEmpty, !self.isMerging()
+        if self.mergeDeadline <= now, self.replacedPrimary == nil,
+            !self.core.members.expectsReturn(isPeer: self.hub.isPeer), !self.isMerging()
         {
             self.mergeDeadline = .distantFuture
             let epochs: [UInt64] = self.hub.peers.values.map(\.epoch) + [self.hub.configuration.epoch]
@@ -234,8 +238,8 @@ final class FailoverCoordinator {
     /// The operator states that a host will not return.
     func forget(_ name: String) {
         guard self.hub.peers[name] == nil, !self.isPromotedReplica(name) else { return }
-        self.core.onForgotten(name)
-        self.records.onForgotten(name)
+        self.core.members.onForgotten(name)
+        self.members.update()
         self.promotions?.onForgotten(name)
         self.outbox?.forget(name)
         if let failoverRecord = self.core.failoverRecords[name] {

@@ -153,7 +153,7 @@ extension PromotionShell {
         // this one but recovers none of this replica's sessions, so the replica may still be needed.
         let isAwaited =
             self.failover.hasFailedOver(notice.primary)
-            && self.failover.members.register.awaitsSessions(of: notice.primary)
+            && self.failover.core.members.register.awaitsSessions(of: notice.primary)
         self.promoted[notice.primary]?.ending = Task(executorPreference: self.factory.executor) {
             let stored: UInt64 = await promotedReplica.stop()
             let isNeeded: Bool =

@@ -233,9 +233,9 @@ final class PromotionShell {
         }
         self.announceReplicaNodes(peer)
         self.announceReplicas(to: peer)
-        let absent: [AbsentMember] = self.failover.core.absentMembers(at: self.hub.loop.now)
+        let absent: [AbsentMember] = self.failover.core.members.recentAbsences(at: self.hub.loop.now)
         if !absent.isEmpty { self.send(.absences(absent), to: peer) }
-        let departed: [AbsentMember] = self.failover.core.earlierDepartures
+        let departed: [AbsentMember] = self.failover.core.members.earlierDepartures
         if !departed.isEmpty { self.send(.absences(departed), to: peer) }
         // The peer will never learn of a promoted replica that is just ending, so report its failover as complete.
         var failoverRecords = self.failover.core.failoverRecords

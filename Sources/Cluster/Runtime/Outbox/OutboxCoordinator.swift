@@ -97,7 +97,7 @@ final class OutboxCoordinator {
             stored.adoptedFilters.map { TableChange(filter: $0, interest: TableChange.persistentBit | $1) },
             areAll: true
         )
-        if self.members.roster != MemberRoster() { self.failover.broker?.enableReconciliation() }
+        if !self.failover.core.members.roster.isEmpty { self.failover.broker?.enableReconciliation() }
     }
 
     /// Uses the stored routes for the members whose subscription tables have not arrived. Call it before clients are
@@ -112,7 +112,8 @@ final class OutboxCoordinator {
 
     private func useStoredRoutes(for peer: LinkPeer) {
         let hasTable = peer.incoming?.isTableCurrent == true
-        guard !hasTable || self.failover.mayHostUnknownSessions(peer), self.members.roster[peer.name]?.state == .active
+        guard !hasTable || self.failover.mayHostUnknownSessions(peer),
+            self.failover.core.members.roster[peer.name]?.state == .active
         else { return }
         // A share group that is not in the member's table would take messages from the group's members elsewhere.
         self.setStoredRoutes(self.routes.all.filter { !hasTable || !$0.isShared }, of: peer)
@@ -132,7 +133,7 @@ final class OutboxCoordinator {
         for member in members where !self.failover.core.isSuperseded(member) {
             let peer = self.hub.peers[member.name]
             guard peer?.incoming == nil else { continue }
-            self.members.roster.learn(MemberRoster.Entry(member, .active))
+            self.failover.core.members.learn(RosterEntry(member, .active))
             if let peer {
                 if self.isStarted { self.useStoredRoutes(for: peer) }
             } else if let lane = self.lane(to: member.name), lane.outlet.isAbsent {
@@ -192,7 +193,7 @@ final class OutboxCoordinator {
         let isKnown: Bool =
             self.isStarted && peer.hasStorage != nil
             || self.routeExchange.hasReceivedTable(of: NodeID(name: peer.name, epoch: peer.epoch))
-        self.members.roster.onUnlinked(peer.name, hasPersistentRoutes: !isKnown || !peer.persistentRoutes.isEmpty)
+        if isKnown, peer.persistentRoutes.isEmpty { self.failover.core.members.onIdle(peer.name) }
         self.scheduleReview(in: .zero)
     }
 
@@ -201,7 +202,7 @@ final class OutboxCoordinator {
         guard self.isDurable, self.failover.replacedPrimary == nil else { return }
         self.members.interrupted.onLost(member.name, failover: self.failover, routes: self.routes)
         if self.members.interrupted.hosts.contains(member.name) {
-            self.members.roster.learn(MemberRoster.Entry(member, .active))
+            self.failover.core.members.learn(RosterEntry(member, .active))
         }
     }
 
@@ -314,8 +315,8 @@ final class OutboxCoordinator {
 
     /// The operator states that a member will not return.
     func forget(_ name: String) {
-        guard let member: NodeID = self.members.roster[name]?.node else { return }
-        self.members.roster.learn(MemberRoster.Entry(member, .released))
+        guard let member: NodeID = self.failover.core.members.roster[name]?.node else { return }
+        self.failover.core.members.learn(RosterEntry(member, .released))
         if !self.failover.hasFailedOver(member) {
             let queued: [OutboxSegment] = self.queue.segments.filter {
                 $0.progress.isQueued && $0.progress.member.name == name
@@ -404,7 +405,7 @@ final class OutboxCoordinator {
             if lane.isParked {
                 if !missing.contains(lane.member.name) { self.hub.host.detach(lane.outlet) }
             } else if lane.outlet.awaitedUntil == nil {
-                let isReleased: Bool = self.members.roster[lane.member.name]?.state == .released
+                let isReleased: Bool = self.failover.core.members.roster[lane.member.name]?.state == .released
                 if lane.outlet.isRedundant || isReleased || isComplete {
                     lane.deactivate()
                 } else {

@@ -2,7 +2,7 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Keeps the `MemberRoster` up to date, stores it and exchanges it with peers.
+/// Keeps the roster of the `MemberTable` up to date, stores it and exchanges it with peers.
 ///
 /// Owned by the link loop.
 final class RosterKeeper {
@@ -17,9 +17,9 @@ final class RosterKeeper {
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
     private let storage: OutboxStorage
-    var roster = MemberRoster()
+    private var table: MemberTable { self.failover.core.members }
     var interrupted = InterruptedAdoptions()
-    private var stored = MemberRoster()
+    private var stored: [RosterEntry] = []
     private var recoveredAt: [NodeID: NIODeadline] = [:]
     private var lastReport: OutboxReport?
     private var peersWithMessages: Set<String> = []
@@ -33,16 +33,16 @@ final class RosterKeeper {
     }
 
     func restore(_ settings: [String: String]) {
-        self.stored = MemberRoster(text: settings[Self.settingName] ?? "")
-        for entry in self.stored.all where entry.node.name != self.hub.configuration.name { self.roster.learn(entry) }
+        self.stored = RosterEntry.parse(settings[Self.settingName] ?? "")
+        for entry in self.stored where entry.node.name != self.hub.configuration.name {
+            self.failover.core.members.learn(entry)
+        }
     }
 
     /// The absent members that may have persistent sessions.
     var missing: [NodeID] { self.absent.filter { $0.state == .active }.map(\.node) }
 
-    private var absent: [MemberRoster.Entry] {
-        self.roster.all.filter { $0.state != .idle && self.hub.peers[$0.node.name] == nil }
-    }
+    private var absent: [RosterEntry] { self.table.absentRoster(isPeer: self.hub.isPeer) }
 
     /// Whether a peer's outbox has messages.
     var expectsRedirections: Bool { !self.peersWithMessages.isEmpty }
@@ -71,7 +71,7 @@ final class RosterKeeper {
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
         if report.isDurable || self.failover.hasReplicas(peer.name) {
-            self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
+            self.failover.core.members.onStoresSessions(NodeID(name: peer.name, epoch: peer.epoch))
         }
         if report.hasMessages {
             self.peersWithMessages.insert(peer.name)
@@ -86,7 +86,7 @@ final class RosterKeeper {
                 self.failover.absentAtPartitionEnd.contains(entry.node.name)
                 || self.interrupted.hosts.contains(entry.node.name)
             if entry.state == .released, mayHaveSessions { continue }
-            self.roster.learn(entry)
+            self.failover.core.members.learn(entry)
         }
         let released: [String] = self.absent.filter { $0.state == .released }.map(\.node.name)
         let members: Set<String> = Set(released).subtracting(report.absent.map(\.node.name))
@@ -111,7 +111,7 @@ final class RosterKeeper {
             return now < until && !absent.isEmpty ? (absent, until) : nil
         }
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
-        for entry in self.roster.all where entry.state != .released && self.hub.peers[entry.node.name] == nil {
+        for entry in self.table.sortedRoster where entry.state != .released && self.hub.peers[entry.node.name] == nil {
             guard let failoverRecord: LinkHello.FailoverRecord = self.failover.core.failoverRecords[entry.node.name],
                 self.failover.core.isRecovered(entry.node)
             else { continue }
@@ -122,12 +122,12 @@ final class RosterKeeper {
             } else {
                 if mayLackSessions { self.failover.broker?.noteBudgetExceeded(by: "outbox") }
                 let process = NodeID(name: entry.node.name, epoch: max(failoverRecord.epoch, entry.node.epoch))
-                self.roster.learn(MemberRoster.Entry(process, .released))
+                self.failover.core.members.learn(RosterEntry(process, .released))
             }
         }
-        guard self.storage.isDurable, self.roster != self.stored else { return }
-        self.stored = self.roster
-        self.storage.set(Self.settingName, to: self.roster.text)
+        guard self.storage.isDurable, self.table.sortedRoster != self.stored else { return }
+        self.stored = self.table.sortedRoster
+        self.storage.set(Self.settingName, to: self.table.rosterText)
     }
 
     /// Whether the outbox may keep storing messages for a member whose sessions were recovered. The adopted sessions

@@ -44,15 +44,16 @@ final class RouteExchange {
         self.request()
     }
 
-    /// - Parameter register: the member register, which is passed at startup, when any member may have just failed.
-    ///   Gossip may still list such a member as alive, or omit it because it is suspected.
-    func request(forAllIn register: MemberRegister? = nil) {
-        let hub = self.hub
+    /// - Parameter isStarting: this node is starting, so any member may have just failed. Gossip may still list such a
+    ///   member as alive, or omit it because it is suspected.
+    func request(isStarting: Bool = false) {
+        let (hub, table): (LinkHub, MemberTable) = (self.hub, self.failover.core.members)
         let members = hub.peers.values.filter { !$0.name.isPromotedReplicaName }
         for peer in members { self.noteTable(of: peer) }
-        self.tables = self.tables.filter { hub.peers[$0.key] != nil || self.outbox.members.roster[$0.key] != nil }
+        self.tables = self.tables.filter { hub.peers[$0.key] != nil || table.roster[$0.key] != nil }
         self.requests = self.requests.filter { hub.peers[$0]?.incoming?.number == $1.incoming }
-        let others = register.map { members.map { NodeID(name: $0.name, epoch: $0.epoch) } + self.unseen(in: $0) } ?? []
+        let present: [NodeID] = members.map { NodeID(name: $0.name, epoch: $0.epoch) }
+        let others: [NodeID] = isStarting ? present + table.unreported(isPeer: hub.isPeer) : []
         let unknown = Set(self.outbox.members.missing + others).filter {
             !self.hasReceivedTable(of: $0) || hub.peers[$0.name].map(self.failover.mayHostUnknownSessions) == true
         }
@@ -71,16 +72,6 @@ final class RouteExchange {
         }
     }
 
-    /// The members in the register that are not peers, and that this node does not know to be active or released.
-    private func unseen(in register: MemberRegister) -> [NodeID] {
-        register.entries.compactMap { name, entry in
-            let isKnown =
-                name == self.hub.configuration.name || self.hub.peers[name] != nil
-                || self.outbox.members.roster[name]?.state ?? .idle != .idle
-            return isKnown || entry.hasLeft || entry.isForgotten ? nil : NodeID(name: name, epoch: entry.epoch)
-        }
-    }
-
     func respond(to peer: LinkPeer) {
         var part: [TableChange] = []
         var bytes = 0
@@ -92,7 +83,7 @@ final class RouteExchange {
             bytes = 0
         }
         if !part.isEmpty { peer.outgoing.send(.membership(.routes(part))) }
-        let members = self.outbox.members.roster.all.filter {
+        let members = self.failover.core.members.sortedRoster.filter {
             let hostsSessions = !self.failover.promotedPeers(at: $0.node.name).isEmpty
             return $0.state == .active
                 && (hostsSessions || self.hub.peers[$0.node.name]?.persistentRoutes.isEmpty != true)

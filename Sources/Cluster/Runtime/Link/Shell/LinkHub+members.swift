@@ -7,6 +7,8 @@ import Support
 /// Membership changes. Each member has a link while it is alive, and its unacknowledged messages are kept for a while
 /// after it is gone.
 extension LinkHub {
+    func isPeer(_ name: String) -> Bool { self.peers[name] != nil }
+
     /// A member with a link port is alive. This node maintains a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
