@@ -219,18 +219,13 @@ package final class ClusterService: Sendable {
             failover: failover,
             logger: configuration.logger,
             settings: settings,
-            routes: routes
+            routes: routes,
+            freeDiskBytes: configuration.freeDiskBytes
         )
-        migrations.freeDiskBytes = configuration.freeDiskBytes
         links.value.migrations = migrations
-        hub.observer = migrations
-        failover.observer = migrations
         failover.broker = broker
         failover.onStart(of: broker)
         host.outbox = failover.outbox
-        failover.isForwarding = { [weak migrations] in migrations?.isForwarding ?? false }
-        failover.isMerging = { [weak migrations] in migrations?.isMerging ?? false }
-        failover.isAdopting = { [weak migrations] in migrations?.isAdopting ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))
             broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(migrations, eventLoop: loop)))

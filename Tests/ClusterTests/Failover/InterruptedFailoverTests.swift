@@ -62,15 +62,15 @@ struct InterruptedFailoverTests {
         hub.absentPeers[name]?.outlet = outlet
         hub.collect(forAbsent: name)
         var isRedirecting = false
-        hub.failover.backlogs.onRedirect = { _, _, _ in isRedirecting = true }
+        let backlogs = FailoverBacklogs(hub.failover) { _, _, _ in isRedirecting = true }
         return [obstacle, nil].map { (obstacle: Obstacle?) -> State in
             hub.peers["primary"]?.hasAnnouncedState = obstacle != .absentPrimary
             hub.peers["host"]?.hasAnnouncedState = obstacle != .absentHost
             hub.failover.core.heldReplicas["host"] = obstacle == .heldReplica ? [primary] : []
             if obstacle != .unprovenDeath { hub.absentPeers[name]?.state.onProvenDead() }
-            hub.failover.backlogs.onHeartbeat()
+            backlogs.onHeartbeat()
             return State(
-                unsafeMessages: hub.failover.backlogs.unsafeMessages,
+                unsafeMessages: backlogs.unsafeMessages,
                 isCollecting: hub.absentPeers[name]?.outlet != nil,
                 isRedirecting: isRedirecting
             )

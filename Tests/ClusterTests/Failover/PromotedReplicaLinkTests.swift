@@ -252,7 +252,6 @@ struct PromotedReplicaLinkTests {
     @Test("to learn whether it was failed over, a restarted node also waits for members that only its peers know")
     func unknownMember() async throws {
         let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
-        try await a.run { _, hub in hub.failover.replicaCount = { _ in 1 } }
         try await a.meet("c", at: c.address)
         try await c.meet("a", at: a.address)
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+c"] })

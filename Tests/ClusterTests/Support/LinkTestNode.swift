@@ -228,6 +228,10 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     func replicaPromoted(_ name: String, of primary: NodeID) {}
 
+    var isMerging: Bool { false }
+    var isAdopting: Bool { false }
+    var isForwarding: Bool { false }
+
     func sessionsMigrated(from primary: NodeID) {}
 
     func promotedReplicaDismissed(_ name: String) {

@@ -50,11 +50,12 @@ final class FailoverBacklogs {
     /// Unreachable members that are reported to have left, and when their share group records are reassigned.
     private var missedDepartures: [NodeID: NIODeadline] = [:]
     /// Passes records to the outbox.
-    var onRedirect: (ByteBuffer, _ primary: NodeID, _ isOrphaned: Bool) -> Void = { _, _, _ in }
+    private let onRedirect: (ByteBuffer, _ primary: NodeID, _ isOrphaned: Bool) -> Void
     private var unsafeCounted: UInt64 = 0
 
-    init(_ failover: FailoverCoordinator) {
+    init(_ failover: FailoverCoordinator, onRedirect: @escaping (ByteBuffer, NodeID, Bool) -> Void) {
         self.failover = failover
+        self.onRedirect = onRedirect
     }
 
     /// Whether no backlog is about to be handed to another node.

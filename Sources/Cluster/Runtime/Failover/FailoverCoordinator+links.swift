@@ -83,6 +83,8 @@ extension FailoverCoordinator: PeerLifecycle {
         self.promotions?.onAlive(node)
     }
 
+    func onConnected() { self.replication?.beginIfDue() }
+
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
         peer.hasStorage = report.isDurable
         self.members.onReport(from: NodeID(name: peer.name, epoch: peer.epoch), isDurable: report.isDurable)
@@ -118,6 +120,8 @@ extension FailoverCoordinator: PeerLifecycle {
         if isDead { self.onProvenDead(process) }
         self.promotions?.onPeerLost(process, isDead: isDead, address: peer.outgoing.address)
     }
+
+    func onDeferredDeath() { self.replication?.updateMembers() }
 
     func peerExpired(_ name: String, _ peer: AbsentPeer) {
         self.core.outdatedPromotedReplicas[name] = nil

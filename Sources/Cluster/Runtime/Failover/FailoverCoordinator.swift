@@ -21,7 +21,9 @@ final class FailoverCoordinator {
     /// Holds the replicas of other nodes; nil if this node takes none.
     var hostedReplicas: HostedReplicas?
     var promotions: PromotionShell?
-    private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
+    private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self) { [unowned self] in
+        self.outbox?.redirect(OutboxRecords.redirectable($0), of: $1, isOrphaned: $2)
+    }
     private(set) lazy var members: MemberKeeper = MemberKeeper(self, onPeerForgot: self.onPeerForgot)
     private let onPeerForgot: (_ member: String) -> Void
     private lazy var volumes = VolumeReporter(self)
@@ -35,20 +37,10 @@ final class FailoverCoordinator {
     var startupCheck: StartupFailoverCheck?
     /// Set if another node has adopted this node's stored sessions.
     var adoptionNotice: AdoptionNotice?
-    /// Whether a replicating member has started without stored sessions.
-    var startedEmpty: (String) -> Bool = { _ in false }
-    /// How many replicas a member wants.
-    var replicaCount: (String) -> Int = { _ in 0 }
     /// Whether this node, or the host of this promoted replica, wants more than one replica.
     var wantsSeveralReplicas: Bool = false
-    /// This node's own replication; nil until it has begun.
-    var replication: () -> ReplicaStatus? = { nil }
-    var isMerging: () -> Bool = { false }
-    /// Whether sessions are being adopted. An adoption can take minutes and, unlike a merge, cancels no will, so
-    /// postponed wills do not wait for it.
-    var isAdopting: () -> Bool = { false }
-    /// Whether a backlog is still being forwarded to a migrated session.
-    var isForwarding: () -> Bool = { false }
+    /// Nil without replicas.
+    weak var replication: ReplicationShell?
     private var nextSweep: NIODeadline
     /// The boot epochs of processes that are proven dead, and when their postponed wills are released.
     private var provenDeaths: [UInt64: NIODeadline] = [:]
@@ -72,6 +64,12 @@ final class FailoverCoordinator {
 
     var promotedReplicas: [NodeID: KnownPromotion] { self.core.promotedReplicas }
 
+    var isMerging: Bool { self.observer?.isMerging == true }
+
+    func startedEmpty(_ name: String) -> Bool { self.replication?.startedEmpty(name) == true }
+
+    func replicaCount(_ name: String) -> Int { self.replication?.replicaCount(of: name) ?? 0 }
+
     func hasReplicas(_ name: String) -> Bool { self.replicaCount(name) > 0 }
 
     func hasSeveralReplicas(_ name: String) -> Bool { self.replicaCount(name) > 1 }
@@ -79,10 +77,10 @@ final class FailoverCoordinator {
     func hasFailedOver(_ primary: NodeID) -> Bool { self.core.isRecovered(primary) }
 
     /// Whether this node should have a replica and none is in sync.
-    func lacksReplicaNode() -> Bool { self.replication()?.replicaNodes.contains(where: \.isInSync) == false }
+    func lacksReplicaNode() -> Bool { self.replication?.status?.replicaNodes.contains(where: \.isInSync) == false }
 
     var missingReplicas: Int {
-        self.replication().map { max(0, $0.wanted - $0.replicaNodes.count(where: \.isInSync)) } ?? 0
+        self.replication?.status.map { max(0, $0.wanted - $0.replicaNodes.count(where: \.isInSync)) } ?? 0
     }
 
     var unsafeBacklogMessages: Int { self.backlogs.unsafeMessages }
@@ -95,7 +93,6 @@ final class FailoverCoordinator {
         let outbox = OutboxCoordinator(self, broker: broker)
         outbox.restore()
         self.outbox = outbox
-        self.backlogs.onRedirect = { outbox.redirect(OutboxRecords.redirectable($0), of: $1, isOrphaned: $2) }
         self.core.hasHadReplica = broker.hadReplicas
         let stored: [AbsentMember] = broker.storedMembers.map {
             AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft)
@@ -175,7 +172,7 @@ final class FailoverCoordinator {
     /// Tells `FailoverCore` whether this node has an in-sync replica. Call it before clients are accepted, and then
     /// regularly.
     func checkReplication(now: NIODeadline) {
-        if let status = self.replication() {
+        if let status = self.replication?.status {
             self.core.onReplication(isInSync: status.replicaNodes.contains(where: \.isInSync), now: now)
         }
     }
@@ -206,12 +203,12 @@ final class FailoverCoordinator {
         }
         self.backlogs.onHeartbeat()
         self.outbox?.review()
-        for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {
+        for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
         if self.mergeDeadline <= now, self.replacedPrimary == nil,
-            !self.core.members.expectsReturn(isPeer: self.hub.isPeer), !self.isMerging()
+            !self.core.members.expectsReturn(isPeer: self.hub.isPeer), !self.isMerging
         {
             self.mergeDeadline = .distantFuture
             let epochs: [UInt64] = self.hub.peers.values.map(\.epoch) + [self.hub.configuration.epoch]
@@ -220,7 +217,7 @@ final class FailoverCoordinator {
         self.checkReplication(now: now)
         // Until an outage is noticed, acknowledgements are recorded only in memory.
         if self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat) { self.core.onDisturbance(now: now) }
-        let isBusy: Bool = self.isMerging() || self.isAdopting() || self.isForwarding()
+        let isBusy: Bool = self.isMerging || self.observer?.isAdopting == true || self.observer?.isForwarding == true
         self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInSync) && !isBusy)
         let isHealthy: Bool = self.core.isHealthy(at: now)
         self.updateCondition()

@@ -98,17 +98,8 @@ final class PromotionShell {
     var isStopping = false
     /// The replicas from an earlier process that must be promoted before this node serves clients.
     private var awaited: (primaries: Set<NodeID>, promise: EventLoopPromise<Void>)?
-    /// Whether a member has started with the sessions of its previous process.
-    var resumesSessions: (String) -> Bool = { _ in true }
-    /// Whether a member has started with less data than a replica of its earlier process contains.
-    var lacks: (_ batch: UInt64, _ process: NodeID) -> Bool = { _, _ in false }
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
     var unsafeMessages: UInt64 = 0
-    /// The last batch that all of this node's in-sync replicas have; nil if there are none, or if the named member
-    /// holds one of them.
-    var replicatedElsewhere: (String) -> UInt64? = { _ in nil }
-    /// This node's in-sync replica nodes; nil if it wants only one.
-    var replicaNodes: (() -> [NodeID])?
 
     init(
         hub: LinkHub,
@@ -171,13 +162,14 @@ final class PromotionShell {
         if let adopter: String = self.failover.core.adopters[node.name] {
             self.order.onNoReplica(of: node, at: adopter)
         }
-        var resumesSessions: Bool = self.resumesSessions(node.name)
+        var resumesSessions: Bool = self.failover.replication?.resumesSessions(node.name) ?? true
         // The member is about to replace its replica, which may have data that the member lacks.
         if let primary = self.hostedReplicas.replicatedPrimaries.first(where: { $0.name == node.name }) {
+            let batch: UInt64 = self.hostedReplicas.batch(of: node.name)
             if self.hostedReplicas.wasPromoted(node.name) {
                 self.salvage(primary)
             } else if self.failover.core.isSuperseded(primary)
-                || primary.epoch < node.epoch && self.lacks(self.hostedReplicas.batch(of: node.name), primary)
+                || primary.epoch < node.epoch && self.failover.replication?.lacks(batch: batch, of: primary) == true
             {
                 resumesSessions = false
                 RecoveryBranch.replicaNewerThanPrimary.mark()
@@ -264,8 +256,11 @@ final class PromotionShell {
     }
 
     private func announceReplicaNodes(_ peer: String) {
-        if let replicaNodes = self.replicaNodes?() { self.send(.replicaNodes(replicaNodes), to: peer) }
-        if let batch = self.replicatedElsewhere(peer) { self.send(.replicatedElsewhere(batch: batch), to: peer) }
+        guard let replication: ReplicationShell = self.failover.replication else { return }
+        if self.failover.wantsSeveralReplicas { self.send(.replicaNodes(replication.inSync), to: peer) }
+        if let batch = replication.replicated(elsewhereThan: peer) {
+            self.send(.replicatedElsewhere(batch: batch), to: peer)
+        }
     }
 
     func onReplicaNodes(_ replicaNodes: [NodeID], of peer: String) {

@@ -19,7 +19,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     let broker: Broker
     let loop: any EventLoop
     let logger: Logger
-    var freeDiskBytes: @Sendable () -> Int? = { nil }
+    let freeDiskBytes: @Sendable () -> Int?
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
     /// The broker retains this observer, or `ClusterHost.onFirstPeer` does until the first peer is attached.
@@ -84,7 +84,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         failover: FailoverCoordinator,
         logger: Logger,
         settings: MigrationCore.Settings,
-        routes: RouteObserver
+        routes: RouteObserver,
+        freeDiskBytes: @escaping @Sendable () -> Int?
     ) {
         self.core = MigrationCore(name: name, epoch: hub.configuration.epoch, settings: settings)
         self.queue = ClaimQueue(stallMax: settings.holderTimeout)
@@ -95,6 +96,9 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         self.failover = failover
         self.logger = logger
         self.routes = routes
+        self.freeDiskBytes = freeDiskBytes
+        hub.observer = self
+        failover.observer = self
     }
 
     /// Whether no session is migrating to or from this node.

@@ -71,12 +71,15 @@ final class OutboxCoordinator {
         let router = OutboxRouter(of: broker)
         self.failover = failover
         self.router = router
-        self.queue = OutboxQueue(storage)
+        self.queue = OutboxQueue(
+            storage,
+            onChange: { [weak failover] in failover?.outbox?.scheduleReview(in: .zero) },
+            onMissing: { [weak failover] in failover?.outbox?.count(lost: $0, for: $1, "they are missing from storage")
+            }
+        )
         self.members = RosterKeeper(failover, storage: storage)
         self.sender = OutboxSender(hub: failover.hub, queue: self.queue, router: router)
         self.routes = StoredRoutes(storage, hub: failover.hub)
-        self.queue.onChange = { [weak self] in self?.scheduleReview(in: .zero) }
-        self.queue.onMissing = { [weak self] in self?.count(lost: $0, for: $1, "they are missing from storage") }
         router.onUnassigned { [weak self] in self?.keep(unassigned: $0) ?? false }
     }
 
@@ -379,13 +382,13 @@ final class OutboxCoordinator {
 
     private func reviewMergeWait(of lane: OutboxLane) {
         guard lane.mergeWait != nil else { return }
-        let isBusy: Bool = self.hub.peers[lane.outlet.name]?.isInSync != true || self.failover.isMerging()
+        let isBusy: Bool = self.hub.peers[lane.outlet.name]?.isInSync != true || self.failover.isMerging
         if lane.mergeWait?.isOver(isBusy: isBusy, now: self.hub.loop.now) == true { lane.mergeWait = nil }
     }
 
     private func sendDueMarkers() {
         guard !self.markers.isEmpty else { return }
-        for send in self.markers.takeDue(isMerging: self.failover.isMerging(), now: self.hub.loop.now) { send() }
+        for send in self.markers.takeDue(isMerging: self.failover.isMerging, now: self.hub.loop.now) { send() }
     }
 
     private func reviewFormerSessions(gaps: Set<SegmentProgress.Gap>) {

@@ -33,12 +33,14 @@ final class OutboxQueue {
     let storage: OutboxStorage
     private(set) var segments: [OutboxSegment] = []
     /// Called when a segment is added or can proceed.
-    var onChange: () -> Void = {}
+    let onChange: () -> Void
     /// Called with the number of messages that could not be read back.
-    var onMissing: (_ count: Int, _ member: String) -> Void = { _, _ in }
+    private let onMissing: (_ count: Int, _ member: String) -> Void
 
-    init(_ storage: OutboxStorage) {
+    init(_ storage: OutboxStorage, onChange: @escaping () -> Void, onMissing: @escaping (Int, String) -> Void) {
         self.storage = storage
+        self.onChange = onChange
+        self.onMissing = onMissing
     }
 
     var bytes: Int { self.segments.reduce(0) { $0 + $1.bytes } }

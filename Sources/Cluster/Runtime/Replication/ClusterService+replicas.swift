@@ -105,34 +105,26 @@ extension ClusterService.Links {
             failover: self.failover,
             configuration: replicas,
             gate: gate,
-            wakeStorage: { [weak broker] in broker?.wakeStorage() }
+            wakeStorage: { [weak broker] in broker?.wakeStorage() },
+            beginReplication: { [unowned self, unowned broker] shell in
+                // Clients may have sessions in a replica, so they need claims even without peers.
+                self.host.onFirstPeer.take()?()
+                broker.claimWithoutPeers()
+                let bound = NIOLoopBound(shell, eventLoop: hub.loop)
+                let writer = ReplicationEncoder(loop: hub.loop, shell: bound, gate: gate)
+                return broker.setStorageReplication(writer, epoch: configuration.bootEpoch)
+            }
         )
         self.replication = shell
-        let promotions = PromotionShell(
+        self.failover.replication = shell
+        self.failover.wantsSeveralReplicas = replicas.count > 1
+        self.failover.promotions = PromotionShell(
             hub: hub,
             failover: self.failover,
             hostedReplicas: hostedReplicas,
             factory: factory
         )
-        promotions.resumesSessions = { [weak shell] in shell?.resumesSessions($0) ?? true }
-        promotions.lacks = { [weak shell] in shell?.lacks(batch: $0, of: $1) ?? false }
-        promotions.replicatedElsewhere = { [weak shell] in shell?.replicated(elsewhereThan: $0) }
-        if replicas.count > 1 { promotions.replicaNodes = { [weak shell] in shell?.inSync ?? [] } }
-        self.failover.replicaCount = { [weak shell] in shell?.replicaCount(of: $0) ?? 0 }
-        self.failover.wantsSeveralReplicas = replicas.count > 1
-        self.failover.startedEmpty = { [weak shell] in shell?.startedEmpty($0) ?? false }
-        hub.onDeferredDeath = { [weak shell] in shell?.updateMembers() }
-        hub.onConnected = { [weak shell] in shell?.beginIfDue() }
-        self.failover.promotions = promotions
-        self.failover.replication = { [weak shell] in shell?.status }
         hub.reportsHeld = replicas.publisherCopySuffices
-        shell.beginReplication = { [unowned self, unowned shell, unowned broker] in
-            // Clients may have sessions in a replica, so they need claims even without peers.
-            self.host.onFirstPeer.take()?()
-            broker.claimWithoutPeers()
-            let writer = ReplicationEncoder(loop: hub.loop, shell: NIOLoopBound(shell, eventLoop: hub.loop), gate: gate)
-            return broker.setStorageReplication(writer, epoch: configuration.bootEpoch)
-        }
         if !replicas.isAutomatic || broker.hadReplicas || !found.isEmpty { shell.begin() }
         self.failover.checkReplication(now: hub.loop.now)
         self.failover.updateCondition()

@@ -76,7 +76,7 @@ extension PeerRequests {
         )
         report.wallMilliseconds = self.hub.host.clocks.wall
         report.lacksReplica = self.failover.missingReplicas > 0 && self.failover.lacksReplicaNode()
-        report.lacksZones = self.failover.replication()?.lacksZones ?? false
+        report.lacksZones = self.failover.replication?.status?.lacksZones ?? false
         report.missingReplicas = UInt64(clamping: self.failover.missingReplicas)
         report.unsafeBacklog = UInt64(clamping: self.failover.unsafeBacklogMessages)
         return report

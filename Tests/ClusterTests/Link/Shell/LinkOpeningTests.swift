@@ -42,6 +42,8 @@ private final class EagerSender: PeerLifecycle {
     func onUnlinked(_ peer: LinkPeer) -> NIODeadline? { nil }
     func retentionTime(for name: String) -> TimeAmount? { nil }
     func peerRemoved(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {}
+    func onConnected() {}
+    func onDeferredDeath() {}
     func peerExpired(_ name: String, _ peer: AbsentPeer) {}
     func isReplaced(_ node: NodeID) -> Bool { false }
     func onHeartbeat(now: NIODeadline) {}

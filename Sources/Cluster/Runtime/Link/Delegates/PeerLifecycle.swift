@@ -27,6 +27,9 @@ protocol PeerLifecycle: AnyObject {
     /// The link has begun sending, and the observer has been notified of it.
     func linkAnnounced(_ name: String)
 
+    /// A link to a member is up, or a member has opened a replication connection.
+    func onConnected()
+
     /// The peer has sent the state of its outbox.
     func onReport(_ report: OutboxReport, from peer: LinkPeer)
 
@@ -44,6 +47,9 @@ protocol PeerLifecycle: AnyObject {
 
     /// A peer has been removed because it failed or left.
     func peerRemoved(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool)
+
+    /// A peer has been removed because it did not refute its death in time.
+    func onDeferredDeath()
 
     /// The state of a removed peer is no longer retained.
     func peerExpired(_ name: String, _ peer: AbsentPeer)

@@ -352,7 +352,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         try self.setUpInput(isCompressed: response.compression == .zstd)
         guard let primary = self.primary else { return }
         self.hub.replicationReceiver?.onConnected(self, from: primary, epoch: hello.originEpoch)
-        self.hub.onConnected()
+        self.hub.lifecycle?.onConnected()
     }
 
     private func setUpInput(isCompressed: Bool) throws(LinkError) {

@@ -83,7 +83,7 @@ extension LinkHub {
     func enforceDeath(on name: String) {
         guard let peer = self.peers[name], peer.deferredDeath != nil else { return }
         self.memberDeparted(name: name, epoch: peer.epoch)
-        self.onDeferredDeath()
+        self.lifecycle?.onDeferredDeath()
     }
 
     /// A member has failed or left. Its links are closed and its routes removed at once, except those of persistent

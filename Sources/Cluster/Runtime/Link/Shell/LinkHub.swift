@@ -37,10 +37,6 @@ package final class LinkHub {
     var peers: [String: LinkPeer] = [:]
     /// The state that is kept for absent members, in case they were only unreachable.
     var absentPeers: [String: AbsentPeer] = [:]
-    /// Called when a deferred declaration of a member's death takes effect.
-    var onDeferredDeath: () -> Void = {}
-    /// Called when a link to a member is up, or a member has opened a replication connection.
-    var onConnected: () -> Void = {}
     /// Whether peers are sent `held` frames for messages that have arrived here and are not replicated yet.
     var reportsHeld = false
     /// The peer that has links to the most other members, according to its latest hello. It matters only at startup.

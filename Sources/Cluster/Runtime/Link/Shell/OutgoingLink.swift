@@ -315,7 +315,7 @@ package final class OutgoingLink: LinkInitiator {
         self.hub.lifecycle?.linkAnnounced(self.name)
         self.hub.requestHandler?.onLinkUp(self.name)
         // Replica nodes are chosen among all members, including those that gossip has yet to report.
-        if self.hub.knowsAllMembers { self.hub.onConnected() }
+        if self.hub.knowsAllMembers { self.hub.lifecycle?.onConnected() }
     }
 
     private func refusal(_ response: LinkHelloResponse) -> LinkError {

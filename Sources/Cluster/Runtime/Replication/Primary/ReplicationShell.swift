@@ -61,7 +61,7 @@ final class ReplicationShell {
 
     /// Makes the storage hand over its batches from now on, and returns the number of the last batch before that. It is
     /// set to nil once it has been called.
-    var beginReplication: (() -> UInt64)?
+    private var beginReplication: ((ReplicationShell) -> UInt64)?
     private var hasBegun: Bool { self.beginReplication == nil }
     /// The in-sync replica nodes, in the order in which they came into sync.
     private(set) var inSync: [NodeID] = []
@@ -71,12 +71,14 @@ final class ReplicationShell {
         failover: FailoverCoordinator,
         configuration: ReplicaConfiguration,
         gate: ReplicationGate,
-        wakeStorage: @escaping () -> Void
+        wakeStorage: @escaping () -> Void,
+        beginReplication: @escaping (ReplicationShell) -> UInt64
     ) {
         self.hub = hub
         self.failover = failover
         self.gate = gate
         self.wakeStorage = wakeStorage
+        self.beginReplication = beginReplication
         self.wanted = configuration.count
         self.isOptional = configuration.isOptional
         self.withoutReplica = configuration.withoutReplica
@@ -94,7 +96,7 @@ final class ReplicationShell {
 
     /// Starts to look for replica nodes.
     func begin() {
-        guard let stored = self.beginReplication.take()?() else { return }
+        guard let stored = self.beginReplication.take()?(self) else { return }
         self.unreplicatedSince = self.hub.loop.now
         self.lastBatch = stored
         self.replicaSet = ReplicaSet(
