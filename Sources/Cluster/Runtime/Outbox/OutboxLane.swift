@@ -3,18 +3,21 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Connects one outlet to the outbox. While the peer confirms messages in time, it only refers to the link's buffers.
+/// Connects one outlet to the outbox (`OutboxCoordinator`). Each unconfirmed message is in one of three states:
+///
+/// ```text
+/// outlet ──▶ unstored ── store ──▶ sent ◀── send ── queued ◀── outlet, while it is diverted
+///            link only             link and outbox   outbox only
+/// ```
+///
+/// The peer's confirmation ends the first two. Normally it arrives while a message is unstored, so nothing is written.
+/// If the link loses its copies, `rewind` queues all messages again.
+///
+/// The lane *diverts* the outlet when the link is nearly full. To keep their order, all new messages are then queued,
+/// until `OutboxSender` has sent the last queued segment.
 ///
 /// Owned by the link loop.
 final class OutboxLane: OutletBacking {
-    /// Messages that the link has, up to a position of the outlet.
-    private struct Batch {
-        var position: UInt64
-        var records: ByteBuffer
-        /// The lane covered promoted replicas when it got the messages.
-        var isCovered: Bool
-    }
-
     let outlet: PeerOutlet
     /// The member that the messages are for. Unlike the outlet's name, it stays the same when a promoted replica takes
     /// over.
@@ -32,13 +35,8 @@ final class OutboxLane: OutletBacking {
 
     private let queue: OutboxQueue
     private let linkBytesMax: Int
-    private var unstored: Deque<Batch> = []
-    private var unstoredBytes: Int = 0
-    /// The segments of which the link has a copy.
+    private var unstored: UnstoredBatches = UnstoredBatches()
     private var sent: Deque<OutboxSegment> = []
-    /// How much of the outlet's pending records is stored already.
-    private var storedPendingBytes: Int = 0
-    private var lastPosition: UInt64 = 0
 
     init(_ outlet: PeerOutlet, queue: OutboxQueue, linkBytesMax: Int) {
         self.outlet = outlet
@@ -55,66 +53,44 @@ final class OutboxLane: OutletBacking {
     /// Whether the link has room for another segment.
     var hasRoom: Bool { self.linkBytes <= self.linkBytesMax / 16 }
 
-    private var linkBytes: Int { self.sent.reduce(self.unstoredBytes) { $0 + $1.bytes } }
+    /// Backpressure begins earlier, at half of the link's limit.
+    private var isLinkNearlyFull: Bool { self.linkBytes > self.linkBytesMax / 4 * 3 }
+
+    /// Messages are normally stored when a publisher's wait ends. No publisher waits for a will to reach an absent
+    /// member, and a covered message must outlast the member's confirmation.
+    private var storesAtOnce: Bool {
+        self.outlet.isAbsent && self.outlet.awaitedUntil == nil || self.coversPromotedReplicas
+    }
+
+    private var linkBytes: Int { self.sent.reduce(self.unstored.bytes) { $0 + $1.bytes } }
 
     /// The process whose former sessions accept the redirection of a segment.
     private func addressee(isCovered: Bool) -> NodeID {
         isCovered ? NodeID(name: self.member.name, epoch: Redirection.unknownNode) : self.member
     }
 
-    // MARK: The outlet
+    // MARK: Unstored messages
 
     func onTaken(_ records: ByteBuffer) {
-        self.track(records)
-        self.storedPendingBytes = 0
-        // Store the records now, because no publisher waits for a will, so nothing else would cause a will to be
-        // stored.
-        if self.outlet.isAbsent, self.outlet.awaitedUntil == nil { self.storeTracked() }
-        if self.coversPromotedReplicas { self.storeTracked() }
-        // Divert messages at three quarters of the link's limit. Backpressure begins earlier, at half of that limit.
-        if self.linkBytes > self.linkBytesMax / 4 * 3 {
-            self.storeTracked()
-            self.outlet.isDiverted = true
-        }
+        self.unstored.add(records, through: self.outlet.appended, isCovered: self.coversPromotedReplicas)
+        self.unstored.onTaken()
+        if self.storesAtOnce { self.store() }
+        guard self.isLinkNearlyFull else { return }
+        self.store()
+        self.outlet.isDiverted = true
     }
 
-    func onConfirmed(through position: UInt64) {
-        while let batch: Batch = self.unstored.first, batch.position <= position {
-            self.unstoredBytes -= self.unstored.removeFirst().records.readableBytes
-        }
-        while let segment: OutboxSegment = self.sent.first {
-            self.queue.update(segment) { $0.onConfirmed(through: position) }
-            guard !segment.progress.awaitsMember else { return }
-            self.sent.removeFirst()
-            self.queue.onChange()
-        }
-    }
+    func exclude(shares: ByteBuffer) { self.unstored.exclude(shares: shares) }
+
+    // MARK: Sent messages
 
     func storeUnconfirmed() {
-        self.track(self.outlet.pending)
-        self.storeTracked()
+        self.unstored.add(self.outlet.pending, through: self.outlet.appended, isCovered: self.coversPromotedReplicas)
+        self.store()
     }
 
-    func storeDiverted(_ records: ByteBuffer) {
-        let addressee = self.addressee(isCovered: self.coversPromotedReplicas)
-        let progress = SegmentProgress(for: addressee, .queued(isLate: self.outlet.isAbsent), missed: self.gaps)
-        self.queue.append(records, progress, lane: self)
-    }
-
-    private func track(_ pending: ByteBuffer) {
-        guard self.outlet.appended != self.lastPosition else { return }
-        var records: ByteBuffer = pending
-        records.moveReaderIndex(forwardBy: self.storedPendingBytes)
-        self.storedPendingBytes = pending.readableBytes
-        self.lastPosition = self.outlet.appended
-        self.unstored.append(
-            Batch(position: self.lastPosition, records: records, isCovered: self.coversPromotedReplicas)
-        )
-        self.unstoredBytes += records.readableBytes
-    }
-
-    private func storeTracked() {
-        while let batch: Batch = self.unstored.popFirst() {
+    private func store() {
+        while let batch: UnstoredBatches.Batch = self.unstored.popFirst() {
             let progress = SegmentProgress(
                 for: self.addressee(isCovered: batch.isCovered),
                 .sent(through: batch.position),
@@ -123,41 +99,31 @@ final class OutboxLane: OutletBacking {
             guard let segment: OutboxSegment = self.queue.append(batch.records, progress, lane: self) else { continue }
             if self.sent.last !== segment { self.sent.append(segment) }
         }
-        self.unstoredBytes = 0
+        // A link that is down sends nothing, so a large copy in its memory is useless.
         if !self.isLinked, self.linkBytes > self.linkBytesMax / 8 { self.outlet.isDiverted = true }
     }
 
-    // MARK: The link
-
-    func exclude(shares: ByteBuffer) {
-        var remaining: ByteBuffer = OutboxRecords.sequenced(shares).records
-        for index in self.unstored.indices where remaining.readableBytes > 0 {
-            self.unstored[index].records = OutboxRecords.removing(&remaining, from: self.unstored[index].records)
+    func onConfirmed(through position: UInt64) {
+        while self.unstored.popFirst(through: position) != nil {}
+        while let segment: OutboxSegment = self.sent.first {
+            self.queue.update(segment) { $0.onConfirmed(through: position) }
+            guard !segment.progress.awaitsMember else { return }
+            self.sent.removeFirst()
+            self.queue.onChange()
         }
-        self.unstoredBytes = self.unstored.reduce(0) { $0 + $1.records.readableBytes }
     }
+
+    // MARK: Queued messages
 
     func divert() {
         self.storeUnconfirmed()
         self.outlet.isDiverted = true
     }
 
-    /// Passes a queued segment to the link.
-    func send(_ segment: OutboxSegment, _ records: ByteBuffer, over link: OutgoingLink) {
-        let marks: Bool = segment.progress.direct == .queued(isLate: true)
-        link.collect()
-        self.outlet.appended += UInt64(segment.count)
-        self.lastPosition = self.outlet.appended
-        self.queue.update(segment) { $0.onSent(through: self.lastPosition) }
-        self.sent.append(segment)
-        link.enqueue(marks ? OutboxRecords.forPersistentSessions(records) : records)
-        link.drain()
-        self.endDiversionIfCaughtUp()
-    }
-
-    func endDiversionIfCaughtUp() {
-        guard self.isCatchingUp, self.mergeWait == nil else { return }
-        self.outlet.isDiverted = self.queue.segments.contains { $0.lane === self && $0.progress.isQueued }
+    func storeDiverted(_ records: ByteBuffer) {
+        let addressee: NodeID = self.addressee(isCovered: self.coversPromotedReplicas)
+        let progress = SegmentProgress(for: addressee, .queued(isLate: self.outlet.isAbsent), missed: self.gaps)
+        self.queue.append(records, progress, lane: self)
     }
 
     /// Treats the link's copies of the messages as lost, and restarts the outlet's numbering at `position`.
@@ -169,7 +135,26 @@ final class OutboxLane: OutletBacking {
         self.sent = []
         _ = self.outlet.take()
         self.outlet.renumber(unconfirmed: position)
-        self.lastPosition = position
+        self.unstored.position = position
+    }
+
+    /// Passes a queued segment to the link. If it was published while the member was absent, only persistent sessions
+    /// receive it.
+    func send(_ segment: OutboxSegment, _ records: ByteBuffer, over link: OutgoingLink) {
+        let isLate: Bool = segment.progress.direct == .queued(isLate: true)
+        link.collect()
+        self.outlet.appended += UInt64(segment.count)
+        self.unstored.position = self.outlet.appended
+        self.queue.update(segment) { $0.onSent(through: self.outlet.appended) }
+        self.sent.append(segment)
+        link.enqueue(isLate ? OutboxRecords.forPersistentSessions(records) : records)
+        link.drain()
+        self.endDiversionIfCaughtUp()
+    }
+
+    func endDiversionIfCaughtUp() {
+        guard self.isCatchingUp, self.mergeWait == nil else { return }
+        self.outlet.isDiverted = self.queue.segments.contains { $0.lane === self && $0.progress.isQueued }
     }
 
     // MARK: Beginning and ending
@@ -177,7 +162,7 @@ final class OutboxLane: OutletBacking {
     func activate() {
         guard !self.isActive else { return }
         self.outlet.backing = self
-        self.lastPosition = self.outlet.appended
+        self.unstored.position = self.outlet.appended
     }
 
     /// Stops storing the outlet's messages, and detaches the lane's segments so that they are assigned again.
@@ -186,7 +171,7 @@ final class OutboxLane: OutletBacking {
         self.outlet.backing = nil
         self.outlet.isDiverted = false
         self.queue.storage.setStoring(false, for: self.outlet.slot)
-        (self.unstored, self.unstoredBytes, self.sent, self.storedPendingBytes) = ([], 0, [], 0)
+        (self.unstored, self.sent) = (UnstoredBatches(), [])
         for segment in self.queue.segments where segment.lane === self { segment.lane = nil }
     }
 }
