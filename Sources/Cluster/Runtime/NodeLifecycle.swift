@@ -42,7 +42,7 @@ package struct NodeLifecycle: Sendable {
     /// How long the migration of offline clients' sessions may continue without progress.
     package static let handoverTimeout: TimeAmount = .seconds(15)
     /// How much of `handoverTimeout` may be spent on adopting the sessions of a node that has just failed.
-    private static let adoptionTimeout: TimeAmount = .seconds(8)
+    static let adoptionTimeout: TimeAmount = .seconds(8)
     /// How long a starting node waits for a failover. It is enough to declare a host dead and promote its replica.
     private static let failoverTimeout: TimeAmount = .seconds(10)
 

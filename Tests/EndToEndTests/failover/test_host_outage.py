@@ -38,8 +38,8 @@ def test_messages_survive_a_restart_of_the_node_that_acknowledged_them(cluster, 
     hosts.restart(partner, how, seed)
     send(partner, "meter", range(50, 90))
     # A node that hands its adopted sessions to another one keeps residual queues, which are merged with them later.
-    has_remnants = (role, how) == ("replica", "sigterm") and len(survivors) > 1
-    expected = Merged(range(90), direct_from=50) if has_remnants else range(90)
+    has_residual_queues = (role, how) == ("replica", "sigterm") and len(survivors) > 1
+    expected = Merged(range(90), direct_from=50) if has_residual_queues else range(90)
     # One client reconnects during the outage, and the other after it.
     expect_queued(partner, "early", survivors, meter=expected)
     hosts.heal()

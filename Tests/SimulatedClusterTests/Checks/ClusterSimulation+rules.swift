@@ -176,7 +176,7 @@ extension ClusterSimulation {
                 self.reportViolation("\(node.name) still has clients in its directory")
             }
             if process.links.migrations?.residualQueues.isEmpty == false {
-                self.reportViolation("\(node.name) still has remnants")
+                self.reportViolation("\(node.name) still has residual queues")
             }
             if !(process.links.migrations?.isIdle ?? false) {
                 self.reportViolation("\(node.name) still moves sessions")

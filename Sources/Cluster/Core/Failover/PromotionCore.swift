@@ -2,10 +2,12 @@ package import NIOCore
 
 /// Decides when this node promotes a replica. `PromotionShell` describes the whole failover.
 ///
-/// The replica of a primary that is proven dead is promoted at once, unless another node may have a newer one. A
-/// primary that is merely unreachable may still serve its clients behind a network partition. In these two uncertain
-/// cases, the replica is promoted after a short wait, or as soon as one of its clients connects, and its sessions are
-/// adopted provisionally.
+/// A primary is *proven dead* if its link port refuses connections, it has left gracefully, its node has restarted, or the
+/// operator has forgotten it. After `absenceMax` it counts as dead without proof.
+///
+/// The replica of a dead primary is promoted at once, unless another node may have a newer one. A primary that is merely
+/// unreachable may still serve its clients behind a network partition. In these two uncertain cases, the replica is
+/// promoted after a short wait, or as soon as one of its clients connects, and its sessions are adopted provisionally.
 ///
 /// A value without I/O or clock.
 package struct PromotionCore: Sendable {
@@ -38,8 +40,7 @@ package struct PromotionCore: Sendable {
         case close(NodeID)
     }
 
-    /// The state of an absent primary.
-    private struct OfflineDeadlines: Sendable {
+    private struct AbsentPrimary: Sendable {
         var since: NIODeadline
         var isDead: Bool
         /// One of the primary's clients has connected on this side of a possible network partition.
@@ -62,7 +63,7 @@ package struct PromotionCore: Sendable {
     private let settings: Settings
     /// The members that are alive, with their boot epochs.
     private var members: [String: UInt64] = [:]
-    private var absences: [NodeID: OfflineDeadlines] = [:]
+    private var absences: [NodeID: AbsentPrimary] = [:]
     private var promoted: [NodeID: PromotionState] = [:]
     /// When a client of each primary last connected.
     private var clients: [NodeID: NIODeadline] = [:]
@@ -99,7 +100,7 @@ package struct PromotionCore: Sendable {
     package mutating func onPeerLost(_ node: NodeID, isDead: Bool, now: NIODeadline) {
         if self.members[node.name] == node.epoch { self.members[node.name] = nil }
         let before = self.absences[node]
-        self.absences[node] = OfflineDeadlines(
+        self.absences[node] = AbsentPrimary(
             since: before?.since ?? now,
             isDead: isDead || before?.isDead == true,
             isWanted: before?.isWanted == true || self.clients[node].map { now - $0 < Self.clientTime } == true
@@ -160,7 +161,7 @@ package struct PromotionCore: Sendable {
         return instructions
     }
 
-    private func isDead(_ absence: OfflineDeadlines, _ now: NIODeadline, isDoubtful: Bool) -> Bool {
+    private func isDead(_ absence: AbsentPrimary, _ now: NIODeadline, isDoubtful: Bool) -> Bool {
         absence.isDead && !isDoubtful || now - absence.since >= self.settings.absenceMax
     }
 

@@ -8,6 +8,9 @@ package enum LinkProtocol {
     /// The purpose of a connection: messages, or replication of the initiator's storage.
     package static let messageLane: UInt8 = 0
     package static let replicationLane: UInt8 = 1
+    /// The first byte of the only control messages that the transport recognizes: a batch of claims, and its response.
+    static let claimsKind: UInt8 = 30
+    static let noSessionsKind: UInt8 = 40
     /// The size limit of a hello or its response. It bounds the memory that an unauthenticated peer can use.
     package static let helloBytesMax = 2_048
     /// The number of bytes by which a frame may exceed the size of its records.

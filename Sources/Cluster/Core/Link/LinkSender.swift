@@ -505,11 +505,11 @@ package struct LinkSender: Sendable {
 }
 
 extension RecordBatch {
-    /// Whether this is a control message with a batch of claims (kind 30), or with the response to one (kind 40).
+    /// Whether this is a control message with a batch of claims, or with the response to one.
     package var isClaimBatch: Bool {
         guard self.isControl else { return false }
         let kind: UInt8? = self.records.getInteger(at: self.records.readerIndex)
-        return kind == 30 || kind == 40
+        return kind == LinkProtocol.claimsKind || kind == LinkProtocol.noSessionsKind
     }
 
     /// The number of messages of QoS 1 and 2.

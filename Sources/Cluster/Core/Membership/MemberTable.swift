@@ -35,7 +35,7 @@ package import NIOCore
 package struct MemberTable: Sendable {
     /// The maximum number of durable records, retired directories and inactive roster entries. The oldest are dropped.
     package static let countMax: Int = 256
-    static let recentTime: TimeAmount = .hours(24)
+    private static let recentTime: TimeAmount = .hours(24)
 
     private var recent: [String: (until: NIODeadline, hasLeft: Bool, isPresumed: Bool)] = [:]
     /// The members that had left before this process started, and have not linked since.

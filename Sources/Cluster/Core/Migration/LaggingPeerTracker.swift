@@ -220,17 +220,17 @@ struct LaggingPeerTracker: Sendable {
         var counts: [NodeID: Int] = [:]
         var pauses: [String: Int] = [:]
         for (key, migration) in self.migrations {
-            if migration.nodes.isEmpty { return "a migration is tracked without stragglers" }
+            if migration.nodes.isEmpty { return "a migration is tracked without lagging peers" }
             if self.keysByClient[migration.clientID]?.contains(key) != true { return "a migration is not indexed" }
             for (node, laggingPeer) in migration.nodes {
                 counts[node, default: 0] += 1
                 if laggingPeer.isMarked, laggingPeer.isRejected { pauses[node.name, default: 0] += 1 }
                 if laggingPeer.deadline != nil, !self.timed.contains(key) {
-                    return "a straggler's deadline has no timer"
+                    return "a lagging peer's deadline has no timer"
                 }
             }
         }
         return counts == self.migrationCounts && pauses == self.pauseCounts
-            ? nil : "stragglers or pauses are miscounted"
+            ? nil : "lagging peers or pauses are miscounted"
     }
 }

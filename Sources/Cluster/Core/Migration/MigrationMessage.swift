@@ -485,7 +485,7 @@ extension MigrationMessage {
             return .barrierPassed(claim, wasLaggingPeer: try reader.flag())
         case .failoverRecords:
             guard claim <= UInt64(reader.remaining / 11) else {
-                throw LinkError(.malformed, "successor count exceeds the message length")
+                throw LinkError(.malformed, "failover record count exceeds the message length")
             }
             var failoverRecords: [String: LinkHello.FailoverRecord] = [:]
             for _ in 0..<claim {

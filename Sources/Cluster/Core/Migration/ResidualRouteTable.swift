@@ -132,7 +132,7 @@ struct ResidualRouteTable: Sendable {
     var violatedInvariant: String? {
         var counts: [String: Int] = [:]
         for (key, routes) in self.residualRoutes {
-            if routes.nodes.isEmpty { return "routes are kept for no straggler" }
+            if routes.nodes.isEmpty { return "routes are kept for no lagging peer" }
             if routes.isOrphaned != self.orphans.values.contains(key) { return "orphaned routes are not indexed" }
             if !routes.isOrphaned { counts[routes.clientID, default: 0] += 1 }
         }

@@ -10,7 +10,7 @@ package struct MergeWait: Hashable, Sendable {
     /// of the previous merge.
     private static let quietTime: TimeAmount = .milliseconds(700)
     /// The longest wait, so that the merge of one deep queue does not delay other subscribers indefinitely.
-    private static let timeMax: TimeAmount = .seconds(10)
+    static let timeMax: TimeAmount = .seconds(10)
 
     private let deadline: NIODeadline
     private var lastActivity: NIODeadline

@@ -18,8 +18,8 @@ package struct DiskFaultPolicy: Sendable {
     package static let interval: Duration = .milliseconds(500)
     /// How long storage must fail before replicas are refused. A single failed write, which is retried after a second,
     /// must not leave the other node of a pair without its replica.
-    private static let refusalDelay: Duration = .seconds(2)
-    private static let stepAsideDelay: Duration = .seconds(15)
+    static let refusalDelay: Duration = .seconds(2)
+    static let stepAsideDelay: Duration = .seconds(15)
     /// How many checks must follow the refusal before the node stops. Counting checks instead of time lets a process
     /// that was suspended recover first.
     private static let refusingChecksMin: Int = 8

@@ -12,7 +12,10 @@ import Foundation
 /// A promoted replica: a broker with the sessions of a failed node, in the process of its replica node.
 ///
 /// Peers treat it as another node. They send it their backlogs for the primary, and claim its sessions when the clients
-/// reconnect, so these sessions need no special handling. `PromotionShell` describes the whole failover.
+/// reconnect. `PromotionShell` describes the whole failover.
+///
+/// The broker itself knows that it is temporary (`BrokerConfiguration.promotion`). It uses its host's access rules and
+/// bridges, leaves making room and moving jobs to the adopting node, keeps its delivery histories, and can postpone wills.
 final class PromotedReplica: Sendable {
     /// A member with which the promoted replica must link.
     struct Member: Hashable, Sendable {
@@ -37,11 +40,11 @@ final class PromotedReplica: Sendable {
     }
 
     /// How long a promoted replica waits for the other nodes' subscriptions before it responds to claims.
-    private static let syncTimeMax = TimeAmount.seconds(1)
+    static let syncTimeMax = TimeAmount.seconds(1)
     /// Replaces `syncTimeMax` if the promoted replica has wills. A member links with the replica only after declaring
     /// the primary dead, and that member's subscribers would otherwise miss the wills. This time plus the will
     /// barrier's is shorter than the time for which claims wait for a promoted replica.
-    private static let syncTimeMaxForWills = TimeAmount.seconds(3)
+    static let syncTimeMaxForWills = TimeAmount.seconds(3)
     /// How long adoption waits for all members to link with the promoted replica. Each member does so once it has
     /// declared the primary dead.
     private static let agreementTimeMax: TimeAmount = .seconds(5)
@@ -140,7 +143,7 @@ final class PromotedReplica: Sendable {
         // subscriber.
         guard !Task.isCancelled else { return }
         if self.notice.isPrimaryDead {
-            await self.broker.acceptClients()
+            await self.releaseWills()
         } else if hasWills {
             await self.cluster.run { [broker] in broker.publishOrphanedWills() }
         }
@@ -151,8 +154,12 @@ final class PromotedReplica: Sendable {
     func confirmDeath() async {
         guard !self.notice.isPrimaryDead, !Task.isCancelled else { return }
         self.broker.onProvenDead(bootEpoch: self.notice.primary.epoch)
-        await self.broker.acceptClients()
+        await self.releaseWills()
     }
+
+    /// Publishes the primary's wills and releases withheld share group messages. Any broker does so when it begins to
+    /// accept clients, but this one has no listeners.
+    private func releaseWills() async { await self.broker.acceptClients() }
 
     /// Hands all sessions and the outbox to the replica's host. Returns when nothing is left, or the task is cancelled.
     func handOffAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {

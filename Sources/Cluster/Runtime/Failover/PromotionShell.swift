@@ -27,10 +27,9 @@ import Support
 /// and continue those streams. This does not hold for a replica that may be stale (`mayBeStale`). Peers then open new
 /// streams to it, and redirect the primary's backlog (`FailoverBacklogs`).
 ///
-/// A primary is *proven dead* if its link port refuses connections or it has left gracefully. Without proof, it may
-/// still be serving clients behind a network partition. Its sessions are then *provisional*: their wills and expiry are
-/// postponed, and in a merge they yield to any copy that is not provisional. Adoption also waits until all members have
-/// linked with the promoted replica, for at most 5 s.
+/// Unless the primary counts as dead (`PromotionCore`), its sessions are *provisional*: their wills and expiry are
+/// postponed, and in a merge they yield to any copy that is not provisional. Adoption then also waits until all members
+/// have linked with the promoted replica, for at most 5 s.
 ///
 /// Each node announces which replicas it would promote (`heldReplicas`). Peers use this to make publishers wait for an
 /// expected promotion, and to delay their own startup until they know the sessions' subscriptions.

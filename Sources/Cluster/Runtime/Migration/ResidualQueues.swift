@@ -99,7 +99,7 @@ final class ResidualQueues {
             return
         }
         self.log(
-            isStored ? "remnant messages confirmed" : "remnant messages refused",
+            isStored ? "residual queue messages confirmed" : "residual queue messages refused",
             chunk.residualQueue,
             chunk.address
         )
@@ -123,12 +123,12 @@ final class ResidualQueues {
         }
         residualQueue.onEnded = { [weak self] in self?.remove($0, address) }
         self.residualQueuesByClient[residualQueue.clientID, default: []].append(residualQueue)
-        self.log("session remnant created", residualQueue, address)
+        self.log("residual queue created", residualQueue, address)
         return residualQueue
     }
 
     private func remove(_ residualQueue: ResidualQueue, _ address: Address) {
-        self.log("session remnant ended", residualQueue, address)
+        self.log("residual queue ended", residualQueue, address)
         let others: [ResidualQueue] = self.residualQueuesByClient[residualQueue.clientID, default: []].filter {
             $0 !== residualQueue
         }
@@ -155,7 +155,7 @@ final class ResidualQueues {
         )
         if destination != nil {
             self.serials[address] = serial
-            self.log("remnant messages forwarded", residualQueue, address)
+            self.log("residual queue messages forwarded", residualQueue, address)
         }
         self.setTimer()
     }
@@ -194,7 +194,7 @@ final class ResidualQueues {
 
     private func moveToOutbox(_ chunk: Chunk, _ serial: Int) {
         guard let outbox: OutboxCoordinator = self.shell.failover.outbox else { return }
-        self.log("remnant messages redirected", chunk.residualQueue, chunk.address)
+        self.log("residual queue messages redirected", chunk.residualQueue, chunk.address)
         self.chunks[serial]?.isInOutbox = true
         let own = NodeID(name: self.shell.hub.configuration.name, epoch: self.shell.hub.configuration.epoch)
         outbox.redirect(chunk.residualQueue.records(of: chunk.number), of: own, isOrphaned: true)

@@ -6,7 +6,7 @@ import NIOCore
 /// Owned by the link loop.
 final class WillFlush {
     /// How long to wait for the peers to confirm the will. It is half of the time that a claim waits for its response.
-    private static let timeout: TimeAmount = .milliseconds(500)
+    static let timeout: TimeAmount = .milliseconds(500)
 
     private unowned let hub: LinkHub
     private var core: WillFlushCore = WillFlushCore()

@@ -4,7 +4,7 @@ import NIOCore
 /// returning member would otherwise receive newer messages first.
 struct HeldMarkers {
     /// The longest that a marker is held. It is well below the time for which the source waits for markers.
-    private static let timeMax: TimeAmount = .seconds(2)
+    static let timeMax: TimeAmount = .seconds(2)
 
     private struct Marker {
         let lane: OutboxLane

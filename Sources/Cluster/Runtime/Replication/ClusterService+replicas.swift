@@ -5,7 +5,7 @@ package import NIOCore
 extension ClusterService {
     /// How long a stopping node waits for its replicas. It exceeds the time after which a primary stops waiting for an
     /// unresponsive replica node.
-    private static let replicationTimeMax = TimeAmount.seconds(3)
+    static let replicationTimeMax = TimeAmount.seconds(3)
 
     /// Sets up replication of the broker's storage, and opens the replicas that an earlier process has stored.
     static func beginReplication(

@@ -188,7 +188,7 @@ package final class ResidualQueue {
         for (filter, held) in copy.state.subscriptions {
             self.shard.storeSubscription(filter.bytes, held, of: copy, retainedFrom: nil)
         }
-        self.shard.logger.debug("session remnant stored", metadata: ["client": "\(self.clientID.logged)"])
+        self.shard.logger.debug("residual queue stored", metadata: ["client": "\(self.clientID.logged)"])
     }
 
     /// - Returns: the numbers under which the messages are stored.

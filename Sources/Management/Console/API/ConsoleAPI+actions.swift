@@ -55,7 +55,7 @@ extension ConsoleAPI {
             }
             let name: String = try parameters.required("name", "the name of the member to remove")
             return ConsoleResponse(json: try await self.requests.send(ForgetRequest(name: name)))
-        default:
+        case .drain:
             guard principal.name != nil else {
                 throw ConsoleProblem(
                     .loginNeeded,
@@ -63,6 +63,7 @@ extension ConsoleAPI {
                 )
             }
             return ConsoleResponse(json: try await self.requests.send(DrainRequest(), of: parameters["node"]))
+        default: throw ConsoleProblem(.wrongMethod, "Use GET.")
         }
     }
 

@@ -9,7 +9,7 @@ struct RefusalHistory: Sendable {
 
     private static let grace: TimeAmount = .seconds(10)
     /// An initiator retries at least twice a second, so a pause of this length ends a series.
-    private static let pauseMax: TimeAmount = .seconds(3)
+    static let pauseMax: TimeAmount = .seconds(3)
     /// The maximum number of tracked series. Refusals beyond this limit count as persistent at once.
     static let seriesMax: Int = 1_024
 
