@@ -41,7 +41,6 @@ package final class ClusterService: Sendable {
         var migrations: MigrationShell?
         /// Nil without replicas.
         var replication: ReplicationShell?
-        var promotions: PromotionShell?
         /// Set in a promoted replica that has handed over its sessions.
         var outboxTransfer: OutboxTransfer?
 
@@ -54,7 +53,7 @@ package final class ClusterService: Sendable {
     }
 
     /// The gossip node that is told of members that are proven dead; nil until `follow` is called.
-    fileprivate final class GossipReference: Sendable {
+    final class GossipReference: Sendable {
         private let node = Mutex<GossipNode?>(nil)
 
         func set(_ node: GossipNode?) {
@@ -71,10 +70,11 @@ package final class ClusterService: Sendable {
         }
     }
 
-    private init(
+    /// Wraps links that were made with `makeLinks`.
+    init(
         broker: Broker,
         state: NIOLoopBound<Links>,
-        gossip: GossipReference,
+        gossip: GossipReference = GossipReference(),
         rejection: LinkRejection = LinkRejection(),
         linkAddress: SocketAddress,
         replicaTags: [String: String]
@@ -86,22 +86,6 @@ package final class ClusterService: Sendable {
         self.rejection = rejection
         self.linkAddress = linkAddress
         self.replicaTags = replicaTags
-    }
-
-    /// Wraps links that were made with `makeLinks`.
-    convenience init(
-        broker: Broker,
-        state: NIOLoopBound<Links>,
-        linkAddress: SocketAddress,
-        replicaTags: [String: String]
-    ) {
-        self.init(
-            broker: broker,
-            state: state,
-            gossip: GossipReference(),
-            linkAddress: linkAddress,
-            replicaTags: replicaTags
-        )
     }
 
     package var linkPort: Int { self.linkAddress.port ?? 0 }
@@ -202,22 +186,18 @@ package final class ClusterService: Sendable {
         )
         hub.workers = LinkWorkers(loops: broker.shardLoops, broker: broker, limits: configuration.links.offload)
         let failover: FailoverCoordinator = FailoverCoordinator(hub, onPeerForgot: onForgotten)
-        let requests: PeerRequests = PeerRequests(hub: hub, failover: failover)
-        hub.requestHandler = requests
+        let requests: PeerRequests = PeerRequests(failover)
         for position in broker.peerPositions { hub.restore(position) }
         failover.startupCheck = configuration.lastBootEpoch.map { StartupFailoverCheck(bootEpoch: $0) }
         let links = NIOLoopBound(Links(host: host, hub: hub, failover: failover, requests: requests), eventLoop: loop)
-        let routes = RouteObserver(loop: loop, links: links)
+        let routes = RouteObserver(links)
         var settings = MigrationCore.Settings()
         settings.holderTimeout = configuration.failureDetectionTimeout
         settings.paging = configuration.paging
         settings.takesBack = configuration.replicas.withoutReplica == .degrade
         let migrations = MigrationShell(
-            name: configuration.name,
             broker: broker,
-            hub: hub,
             failover: failover,
-            logger: configuration.logger,
             settings: settings,
             routes: routes,
             freeDiskBytes: configuration.freeDiskBytes
@@ -228,7 +208,7 @@ package final class ClusterService: Sendable {
         host.outbox = failover.outbox
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))
-            broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(migrations, eventLoop: loop)))
+            broker.setSessionClaims(ClaimForwarder(NIOLoopBound(migrations, eventLoop: loop)))
         }
         return links
     }

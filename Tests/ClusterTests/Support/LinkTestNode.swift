@@ -288,7 +288,7 @@ struct RunningNode: Sendable {
             let hub = LinkHub(loop: loop, configuration: final, host: node, logger: logger)
             hub.observer = node
             let failover = FailoverCoordinator(hub) { _ in }
-            hub.requestHandler = PeerRequests(hub: hub, failover: failover)
+            _ = PeerRequests(failover)
             failover.observer = node
             let bound = NIOLoopBound((node, hub), eventLoop: loop)
             return hub.listen(host: "127.0.0.1", port: port).map { (bound, $0) }

@@ -60,7 +60,7 @@ package struct PromotionCore: Sendable {
     /// How long a client's connection is remembered if its primary has not been declared dead yet.
     private static let clientTime = TimeAmount.seconds(30)
 
-    private let settings: Settings
+    package let settings: Settings
     /// The members that are alive, with their boot epochs.
     private var members: [String: UInt64] = [:]
     private var absences: [NodeID: AbsentPrimary] = [:]

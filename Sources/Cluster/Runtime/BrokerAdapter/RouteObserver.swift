@@ -30,11 +30,9 @@ final class RouteObserver: BrokerObserver {
     }
 
     private let state: Mutex<State> = Mutex(State())
-    private let loop: any EventLoop
     private let links: NIOLoopBound<ClusterService.Links>
 
-    init(loop: any EventLoop, links: NIOLoopBound<ClusterService.Links>) {
-        self.loop = loop
+    init(_ links: NIOLoopBound<ClusterService.Links>) {
         self.links = links
     }
 
@@ -67,10 +65,10 @@ final class RouteObserver: BrokerObserver {
             return state.nextPass
         }
         guard let due else { return }
-        if due <= self.loop.now {
-            self.loop.execute { self.pass() }
+        if due <= self.links.eventLoop.now {
+            self.links.eventLoop.execute { self.pass() }
         } else {
-            self.loop.scheduleTask(deadline: due) { self.pass() }
+            self.links.eventLoop.scheduleTask(deadline: due) { self.pass() }
         }
     }
 
@@ -85,7 +83,7 @@ final class RouteObserver: BrokerObserver {
                 return State(changes: Array(state.changes.prefix(Self.changesPerPass)), isPartial: true)
             }
             let isBusy: Bool = state.waiting.count > 1 || state.changes.count >= 16
-            defer { state = State(nextPass: self.loop.now + (isBusy ? busyInterval : Self.interval)) }
+            defer { state = State(nextPass: self.links.eventLoop.now + (isBusy ? busyInterval : Self.interval)) }
             return state
         }
         if !taken.changes.isEmpty { hub.ownTableChanged(taken.changes.map(TableChange.init)) }

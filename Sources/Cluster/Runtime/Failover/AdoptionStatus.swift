@@ -7,12 +7,6 @@ package struct AdoptionStatus: Sendable, Equatable {
     package var sessionsLeft: Int?
     /// The bytes received so far for the queues that are still arriving in pages.
     package var receivedBytes: Int
-
-    package init(primary: String, sessionsLeft: Int?, receivedBytes: Int) {
-        self.primary = primary
-        self.sessionsLeft = sessionsLeft
-        self.receivedBytes = receivedBytes
-    }
 }
 
 extension PromotionShell {

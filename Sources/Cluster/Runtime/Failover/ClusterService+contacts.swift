@@ -52,7 +52,7 @@ extension ClusterService {
             for peer in hub.peers.values where !peer.name.isPromotedReplicaName {
                 let process = ReplaySubscriber.Process(name: peer.name, epoch: peer.epoch)
                 if let time = peer.outgoing.lastAcknowledged {
-                    times[NodeID(name: peer.name, epoch: peer.epoch)] = time
+                    times[peer.process] = time
                 }
                 contacts.peers.insert(process)
                 if peer.outgoing.isResponsive { contacts.responsive.insert(process) }

@@ -53,6 +53,16 @@ extension ClusterService {
         await self.run { Set(self.state.value.failover.members.absentDurable.keys) } ?? []
     }
 
+    /// The members that have recently left, been forgotten or been proven dead. Members that may only be partitioned
+    /// are not included.
+    package func endedMembers() async -> Set<String> {
+        let names: Set<String>? = await self.run { () -> Set<String> in
+            let hub: LinkHub = self.state.value.hub
+            return Set(hub.absentPeers.filter(\.value.state.isDead).keys).union(hub.peers.filter(\.value.isDead).keys)
+        }
+        return names ?? []
+    }
+
     /// Whether each peer has a data directory, for the peers that have reported it.
     package func peerStorage() async -> [String: Bool] {
         await self.run { self.state.value.hub.peers.compactMapValues(\.hasStorage) } ?? [:]

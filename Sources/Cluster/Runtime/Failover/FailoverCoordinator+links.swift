@@ -35,8 +35,7 @@ extension FailoverCoordinator: PeerLifecycle {
         self.endPromotedReplicas(at: former.name, hasLeft: true)
         // A node that restarts with its sessions needs no failover.
         guard self.startedEmpty(former.name) else { return }
-        let process: NodeID = NodeID(name: former.name, epoch: former.epoch)
-        self.promotions?.onPeerLost(process, isDead: true, address: former.outgoing.address)
+        self.promotions?.onPeerLost(former.process, isDead: true, address: former.outgoing.address)
     }
 
     func willAddPeer(_ node: NodeID) {
@@ -87,7 +86,7 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
         peer.hasStorage = report.isDurable
-        self.members.onReport(from: NodeID(name: peer.name, epoch: peer.epoch), isDurable: report.isDurable)
+        self.members.onReport(from: peer.process, isDurable: report.isDurable)
         self.outbox?.onReport(report, from: peer)
     }
 
@@ -112,13 +111,12 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func peerRemoved(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {
-        let process: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
-        self.outbox?.onPeerLost(process)
+        self.outbox?.onPeerLost(peer.process)
         self.endPromotedReplicas(at: peer.name, hasLeft: isDead)
-        self.connectPromotedReplica(of: process)
-        self.members.onPeerLost(process, hasLeft: hasLeft)
-        if isDead { self.onProvenDead(process) }
-        self.promotions?.onPeerLost(process, isDead: isDead, address: peer.outgoing.address)
+        self.connectPromotedReplica(of: peer.process)
+        self.members.onPeerLost(peer.process, hasLeft: hasLeft)
+        if isDead { self.onProvenDead(peer.process) }
+        self.promotions?.onPeerLost(peer.process, isDead: isDead, address: peer.outgoing.address)
     }
 
     func onDeferredDeath() { self.replication?.updateMembers() }

@@ -304,10 +304,7 @@ extension FailoverCoordinator {
         do throws(LinkError) {
             try self.orphaned[primary]?.sender?.enqueue(outlet.take().records, isBounded: outlet.backing != nil)
         } catch {
-            self.hub.logger.error(
-                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
-                metadata: ["error": "\(error)"]
-            )
+            self.hub.logUndecodable(error)
         }
     }
 
@@ -323,9 +320,7 @@ extension FailoverCoordinator {
 
     /// The `unreportedMembers` that are currently peers.
     var unreportedPeers: [NodeID] {
-        self.hub.peers.values.filter { peer in
-            !peer.hasAnnouncedState && !self.isPromotedReplica(peer.name)
-        }.map { NodeID(name: $0.name, epoch: $0.epoch) }
+        self.hub.peers.values.filter { !$0.hasAnnouncedState && !self.isPromotedReplica($0.name) }.map(\.process)
     }
 
     /// Makes the promoted replica a peer, unless its primary is one.
@@ -393,8 +388,6 @@ extension FailoverCoordinator {
         absent.outlet?.name = node.name
         return AbsentPeer(
             epoch: 0,
-            receiver: LinkReceiver(),
-            table: PeerTable(),
             routes: absent.routes,
             hasOldRoutes: true,
             sender: absent.sender,

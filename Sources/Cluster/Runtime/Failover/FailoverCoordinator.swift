@@ -83,8 +83,6 @@ final class FailoverCoordinator {
         self.replication?.status.map { max(0, $0.wanted - $0.replicaNodes.count(where: \.isInSync)) } ?? 0
     }
 
-    var unsafeBacklogMessages: Int { self.backlogs.unsafeMessages }
-
     // MARK: Events
 
     /// Restores the stored state at startup. Members from before the restart count as absent until they are linked.
@@ -138,7 +136,7 @@ final class FailoverCoordinator {
             else { continue }
             absent.outlet?.awaitedUntil = now
         }
-        if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
+        if self.core.expectsPromotion(of: peer.process) {
             return now + Self.promotionTimeout
         }
         return self.hasSeveralReplicas(peer.outgoing.primary?.name ?? peer.name)

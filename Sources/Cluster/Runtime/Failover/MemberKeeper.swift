@@ -172,7 +172,7 @@ final class MemberKeeper {
     /// Records the members with working links as present, which overrides any contrary reports from other nodes.
     func onHeartbeat() {
         for peer in self.peers where peer.outgoing.isResponsive && peer.incoming != nil {
-            self.onPresent(NodeID(name: peer.name, epoch: peer.epoch))
+            self.onPresent(peer.process)
         }
     }
 
@@ -202,10 +202,9 @@ final class MemberKeeper {
         guard let received = try? JSONDecoder().decode(MemberRegister.self, from: Data(json.readableBytesView)) else {
             return self.hub.logger.warning("ignoring unreadable member records", metadata: ["peer": "\(peer)"])
         }
-        let own = NodeID(name: self.hub.configuration.name, epoch: self.hub.configuration.epoch)
-        self.replacement?.onRegister(received, own: own)
+        self.replacement?.onRegister(received, own: self.hub.process)
         let before: MemberRegister = self.table.register
-        self.failover.core.members.register.merge(received, ownName: own.name)
+        self.failover.core.members.register.merge(received, ownName: self.hub.configuration.name)
         for (name, entry) in self.table.register.changes(since: before).entries.sorted(by: { $0.key < $1.key }) {
             // Ignore the entry if the member has restarted since, because the operator forgot only the earlier process.
             guard entry.isForgotten, self.table.roster[name]?.node.epoch ?? 0 <= entry.epoch else { continue }

@@ -21,7 +21,7 @@ extension PromotionShell {
             batch: 0,
             mayBeStale: self.hostedReplicas.mayBeStale(primary.name)
         )
-        let held = isPrimaryDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
+        let held = isPrimaryDead ? 0 : UInt32(self.core.settings.willPostponement.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         self.hostedReplicas.detach(primary.name) { replica in
             guard var replica else { return bound.value.onClosed(primary) }

@@ -84,8 +84,7 @@ final class PromotionShell {
     unowned let failover: FailoverCoordinator
     let hostedReplicas: HostedReplicas
     let factory: any PromotedReplicaFactory
-    let settings: PromotionCore.Settings
-    var core: PromotionCore
+    var core: PromotionCore = PromotionCore()
     var order: PromotionOrder
     var promoted: [NodeID: Promotion] = [:]
     /// The promoted replicas that have ended here. They are remembered for nodes that were declared dead at the time
@@ -100,22 +99,14 @@ final class PromotionShell {
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
     var unsafeMessages: UInt64 = 0
 
-    init(
-        hub: LinkHub,
-        failover: FailoverCoordinator,
-        hostedReplicas: HostedReplicas,
-        factory: any PromotedReplicaFactory,
-        settings: PromotionCore.Settings = PromotionCore.Settings()
-    ) {
-        self.hub = hub
+    init(_ failover: FailoverCoordinator, hostedReplicas: HostedReplicas, factory: any PromotedReplicaFactory) {
+        self.hub = failover.hub
         self.failover = failover
         self.hostedReplicas = hostedReplicas
         self.factory = factory
-        self.settings = settings
-        self.core = PromotionCore(settings: settings)
-        self.order = PromotionOrder(own: hub.configuration.name)
-        let bound = NIOLoopBound(self, eventLoop: hub.loop)
-        self.timer = hub.timer(every: Self.timerInterval) { bound.value.onTime() }
+        self.order = PromotionOrder(own: failover.hub.configuration.name)
+        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
+        self.timer = self.hub.timer(every: Self.timerInterval) { bound.value.onTime() }
     }
 
     /// Sorted by primary.
@@ -263,8 +254,8 @@ final class PromotionShell {
     }
 
     func onReplicaNodes(_ replicaNodes: [NodeID], of peer: String) {
-        guard let epoch = self.hub.peers[peer]?.epoch else { return }
-        self.order.onReplicaNodes(replicaNodes, of: NodeID(name: peer, epoch: epoch))
+        guard let primary: NodeID = self.hub.peers[peer]?.process else { return }
+        self.order.onReplicaNodes(replicaNodes, of: primary)
     }
 
     func onNoReplica(of primary: NodeID, at peer: String) {
@@ -369,12 +360,10 @@ final class PromotionShell {
     var view: PromotedReplica.View {
         var members: Set<PromotedReplica.Member> = []
         for peer in self.hub.peers.values where !self.failover.isPromotedReplica(peer.name) {
-            let node = NodeID(name: peer.name, epoch: peer.epoch)
-            members.insert(PromotedReplica.Member(node: node, address: peer.outgoing.address))
+            members.insert(PromotedReplica.Member(node: peer.process, address: peer.outgoing.address))
         }
         if let address = self.hub.ownAddress {
-            let own = NodeID(name: self.hub.configuration.name, epoch: self.hub.configuration.epoch)
-            members.insert(PromotedReplica.Member(node: own, address: address))
+            members.insert(PromotedReplica.Member(node: self.hub.process, address: address))
         }
         let unresponsive = Set(self.hub.absentPeers.filter(\.value.isUnresponsive).keys)
         return PromotedReplica.View(

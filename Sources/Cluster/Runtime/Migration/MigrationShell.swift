@@ -78,23 +78,21 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     )
 
     init(
-        name: String,
         broker: Broker,
-        hub: LinkHub,
         failover: FailoverCoordinator,
-        logger: Logger,
         settings: MigrationCore.Settings,
         routes: RouteObserver,
         freeDiskBytes: @escaping @Sendable () -> Int?
     ) {
-        self.core = MigrationCore(name: name, epoch: hub.configuration.epoch, settings: settings)
+        let hub: LinkHub = failover.hub
+        self.core = MigrationCore(name: hub.configuration.name, epoch: hub.configuration.epoch, settings: settings)
         self.queue = ClaimQueue(stallMax: settings.holderTimeout)
-        self.pagingLog = PagingLog(logger: logger)
+        self.pagingLog = PagingLog(logger: hub.logger)
         self.broker = broker
         self.loop = broker.linkLoop
         self.hub = hub
         self.failover = failover
-        self.logger = logger
+        self.logger = hub.logger
         self.routes = routes
         self.freeDiskBytes = freeDiskBytes
         hub.observer = self

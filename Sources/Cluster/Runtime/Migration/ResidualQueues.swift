@@ -196,7 +196,7 @@ final class ResidualQueues {
         guard let outbox: OutboxCoordinator = self.shell.failover.outbox else { return }
         self.log("residual queue messages redirected", chunk.residualQueue, chunk.address)
         self.chunks[serial]?.isInOutbox = true
-        let own = NodeID(name: self.shell.hub.configuration.name, epoch: self.shell.hub.configuration.epoch)
+        let own: NodeID = self.shell.hub.process
         outbox.redirect(chunk.residualQueue.records(of: chunk.number), of: own, isOrphaned: true)
         outbox.whenStored { [weak self] in self?.delete(serial) }
     }

@@ -194,8 +194,7 @@ final class OutboxCoordinator {
         peer.outlet.lane?.isLinked = false
         self.routeExchange.noteTable(of: peer)
         let isKnown: Bool =
-            self.isStarted && peer.hasStorage != nil
-            || self.routeExchange.hasReceivedTable(of: NodeID(name: peer.name, epoch: peer.epoch))
+            self.isStarted && peer.hasStorage != nil || self.routeExchange.hasReceivedTable(of: peer.process)
         if isKnown, peer.persistentRoutes.isEmpty { self.failover.core.members.onIdle(peer.name) }
         self.scheduleReview(in: .zero)
     }

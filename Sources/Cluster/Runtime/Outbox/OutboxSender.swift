@@ -101,7 +101,7 @@ final class OutboxSender {
         if progress.direct != .abandoned {
             // The member's original process gets the segment directly. A restarted process stays in the list, because
             // a session that has migrated back to it may refuse the direct messages and need the redirected ones.
-            peers.removeAll { NodeID(name: $0.name, epoch: $0.epoch) == progress.member }
+            peers.removeAll { $0.process == progress.member }
             restarted = peers.first { $0.name == progress.member.name }?.epoch ?? 0
         }
         if OutboxRecords.redirectable(records).readableBytes == 0 { missed = [] }

@@ -63,15 +63,13 @@ final class RosterKeeper {
         }
         return Set(
             members + (returning + self.hub.stalePeers).map(SegmentProgress.Gap.member)
-                + promotions.union(hosts.map { NodeID(name: $0.name, epoch: $0.epoch) }).map(
-                    SegmentProgress.Gap.promotion
-                )
+                + promotions.union(hosts.map(\.process)).map(SegmentProgress.Gap.promotion)
         )
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
         if report.isDurable || self.failover.hasReplicas(peer.name) {
-            self.failover.core.members.onStoresSessions(NodeID(name: peer.name, epoch: peer.epoch))
+            self.failover.core.members.onStoresSessions(peer.process)
         }
         if report.hasMessages {
             self.peersWithMessages.insert(peer.name)

@@ -52,8 +52,7 @@ final class RouteExchange {
         for peer in members { self.noteTable(of: peer) }
         self.tables = self.tables.filter { hub.peers[$0.key] != nil || table.roster[$0.key] != nil }
         self.requests = self.requests.filter { hub.peers[$0]?.incoming?.number == $1.incoming }
-        let present: [NodeID] = members.map { NodeID(name: $0.name, epoch: $0.epoch) }
-        let others: [NodeID] = isStarting ? present + table.unreported(isPeer: hub.isPeer) : []
+        let others: [NodeID] = isStarting ? members.map(\.process) + table.unreported(isPeer: hub.isPeer) : []
         let unknown = Set(self.outbox.members.missing + others).filter {
             !self.hasReceivedTable(of: $0) || hub.peers[$0.name].map(self.failover.mayHostUnknownSessions) == true
         }

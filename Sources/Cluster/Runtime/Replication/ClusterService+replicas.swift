@@ -118,12 +118,7 @@ extension ClusterService.Links {
         self.replication = shell
         self.failover.replication = shell
         self.failover.wantsSeveralReplicas = replicas.count > 1
-        self.failover.promotions = PromotionShell(
-            hub: hub,
-            failover: self.failover,
-            hostedReplicas: hostedReplicas,
-            factory: factory
-        )
+        self.failover.promotions = PromotionShell(self.failover, hostedReplicas: hostedReplicas, factory: factory)
         hub.reportsHeld = replicas.publisherCopySuffices
         if !replicas.isAutomatic || broker.hadReplicas || !found.isEmpty { shell.begin() }
         self.failover.checkReplication(now: hub.loop.now)
@@ -146,7 +141,7 @@ extension ClusterService.Links {
             (self.failover.hostedReplicas?.status ?? []) + (self.failover.promotions?.loadingReplicas ?? [])
         status.promotedReplicas = self.failover.promotions?.status ?? []
         status.failovers = self.failover.promotions?.completedFailovers ?? []
-        status.unsafeBacklog = self.failover.unsafeBacklogMessages
+        status.unsafeBacklog = self.failover.backlogs.unsafeMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0
         status.unsafeAcknowledgements +=
             self.failover.backlogs.unsafeTotal + (self.failover.promotions?.unsafeMessages ?? 0)

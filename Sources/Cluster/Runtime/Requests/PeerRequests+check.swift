@@ -78,7 +78,7 @@ extension PeerRequests {
         report.lacksReplica = self.failover.missingReplicas > 0 && self.failover.lacksReplicaNode()
         report.lacksZones = self.failover.replication?.status?.lacksZones ?? false
         report.missingReplicas = UInt64(clamping: self.failover.missingReplicas)
-        report.unsafeBacklog = UInt64(clamping: self.failover.unsafeBacklogMessages)
+        report.unsafeBacklog = UInt64(clamping: self.failover.backlogs.unsafeMessages)
         return report
     }
 }

@@ -38,9 +38,10 @@ final class PeerRequests: LinkRequestHandler {
     /// Peers that did not respond to the last request.
     private var unresponsivePeers: Set<String> = []
 
-    init(hub: LinkHub, failover: FailoverCoordinator) {
-        self.hub = hub
+    init(_ failover: FailoverCoordinator) {
+        self.hub = failover.hub
         self.failover = failover
+        failover.hub.requestHandler = self
     }
 
     /// - Parameter names: the nodes to ask; nil for all members.

@@ -1,7 +1,7 @@
-import Cluster
 import NIOCore
 import Testing
 
+@testable import Cluster
 @testable import DunlinControl
 @testable import LocalBroker
 

@@ -5,8 +5,8 @@ import NIOCore
 /// The state that is kept for an absent member, in case it was only unreachable.
 struct AbsentPeer {
     var epoch: UInt64
-    var receiver: LinkReceiver
-    var table: PeerTable
+    var receiver: LinkReceiver = LinkReceiver()
+    var table: PeerTable = PeerTable()
     /// The routes for which messages are collected while the member is absent, and whether some date from before its
     /// last restart.
     var routes: [TableChange] = []

@@ -7,6 +7,8 @@ import Support
 /// Membership changes. Each member has a link while it is alive, and its unacknowledged messages are kept for a while
 /// after it is gone.
 extension LinkHub {
+    var process: NodeID { NodeID(name: self.configuration.name, epoch: self.configuration.epoch) }
+
     func isPeer(_ name: String) -> Bool { self.peers[name] != nil }
 
     /// A member with a link port is alive. This node maintains a link to it from now on.
@@ -143,7 +145,7 @@ extension LinkHub {
     private func end(_ peer: LinkPeer) -> LinkSender {
         self.peers[peer.name] = nil
         if let time = peer.outgoing.lastAcknowledged {
-            self.lastContacts?[NodeID(name: peer.name, epoch: peer.epoch)] = time
+            self.lastContacts?[peer.process] = time
         }
         peer.deferredDeath.take()?.cancel()
         self.endRelaying(with: peer.name)
@@ -184,12 +186,16 @@ extension LinkHub {
         do throws(LinkError) {
             return try sender.takeShares(all: all)
         } catch {
-            self.logger.error(
-                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
-                metadata: ["error": "\(error)"]
-            )
+            self.logUndecodable(error)
             return ByteBuffer()
         }
+    }
+
+    func logUndecodable(_ error: LinkError) {
+        self.logger.error(
+            "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+            metadata: ["error": "\(error)"]
+        )
     }
 
     /// Moves the messages that were collected for an absent member's persistent sessions into its backlog.
@@ -207,10 +213,7 @@ extension LinkHub {
             try self.absentPeers[name]?.sender?.enqueue(records, isBounded: outlet.backing != nil)
             if let primary = self.absentPeers[name]?.primary { self.keep(records, for: primary) }
         } catch {
-            self.logger.error(
-                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
-                metadata: ["error": "\(error)"]
-            )
+            self.logUndecodable(error)
         }
     }
 
@@ -225,22 +228,14 @@ extension LinkHub {
         do throws(LinkError) {
             try self.absentPeers[primary.name]?.sender?.enqueue(records)
         } catch {
-            self.logger.error(
-                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
-                metadata: ["error": "\(error)"]
-            )
+            self.logUndecodable(error)
         }
     }
 
     /// Creates a sender for a member that this process has never linked with. Other nodes may already have met it.
     func expect(_ name: String) {
         guard self.absentPeers[name]?.sender == nil else { return }
-        let unmet = AbsentPeer(
-            epoch: 0,
-            receiver: LinkReceiver(),
-            table: PeerTable(),
-            until: self.loop.now + self.configuration.absenceGrace
-        )
+        let unmet = AbsentPeer(epoch: 0, until: self.loop.now + self.configuration.absenceGrace)
         self.absentPeers[name, default: unmet].sender = LinkSender(
             stream: self.nextStream(),
             limits: self.configuration.sender
@@ -252,8 +247,6 @@ extension LinkHub {
         self.absentPeers[position.name] = AbsentPeer(
             epoch: position.epoch,
             receiver: LinkReceiver(stream: position.stream, highest: position.sequence),
-            table: PeerTable(),
-            sender: nil,
             // The positions of promoted replicas must expire. Each has a new name, so they would otherwise accumulate.
             until: position.name.isPromotedReplicaName
                 ? self.loop.now + self.configuration.absenceGrace : .distantFuture

@@ -9,6 +9,7 @@ import NIOCore
 package final class LinkPeer {
     package let name: String
     package let epoch: UInt64
+    var process: NodeID { NodeID(name: self.name, epoch: self.epoch) }
     let outgoing: OutgoingLink
     var receiver: LinkReceiver
     var table: PeerTable

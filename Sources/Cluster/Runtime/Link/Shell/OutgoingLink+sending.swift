@@ -41,10 +41,7 @@ extension OutgoingLink {
             try self.sender.enqueue(records, isBounded: self.outlet.backing != nil)
             if let primary = self.primary { self.hub.keep(records, for: primary) }
         } catch {
-            self.hub.logger.error(
-                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
-                metadata: ["error": "\(error)"]
-            )
+            self.hub.logUndecodable(error)
         }
         self.reportProgress()
     }

@@ -153,9 +153,7 @@ final class ReplicationShell {
     }
 
     /// Whether a replicating member has started without stored sessions.
-    func startedEmpty(_ name: String) -> Bool { self.hasReplicas(name) && !self.resumesSessions(name) }
-
-    func hasReplicas(_ name: String) -> Bool { self.replicaCount(of: name) > 0 }
+    func startedEmpty(_ name: String) -> Bool { self.replicaCount(of: name) > 0 && !self.resumesSessions(name) }
 
     /// How many replicas a member wants. Until this node has begun to replicate, it assumes that no other node has
     /// begun.
