@@ -12,8 +12,8 @@ package import NIOCore
 /// 3. `failoverRecords`: the sessions have been handed over. The record tells a restarted primary to discard its
 ///    sessions, and makes older replicas outdated.
 ///
-/// A failover, a failed member (`MemberTable`) or a replica that is out of sync is a *disturbance*: it can leave a session
-/// with two copies. Sessions keep ledgers until the cluster is *healthy* again.
+/// A failover, a failed member (`MemberTable`) or a replica that is out of sync is a *disturbance*: it can leave a
+/// session with two copies. Sessions keep ledgers until the cluster is *healthy* again.
 ///
 /// A value without I/O or clock. `FailoverCoordinator` drives it.
 package struct FailoverCore: Sendable {

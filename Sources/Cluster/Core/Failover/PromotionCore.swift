@@ -2,12 +2,13 @@ package import NIOCore
 
 /// Decides when this node promotes a replica. `PromotionShell` describes the whole failover.
 ///
-/// A primary is *proven dead* if its link port refuses connections, it has left gracefully, its node has restarted, or the
-/// operator has forgotten it. After `absenceMax` it counts as dead without proof.
+/// A primary is *proven dead* if its link port refuses connections, it has left gracefully, its node has restarted, or
+/// the operator has forgotten it. After `absenceMax` it counts as dead without proof.
 ///
-/// The replica of a dead primary is promoted at once, unless another node may have a newer one. A primary that is merely
-/// unreachable may still serve its clients behind a network partition. In these two uncertain cases, the replica is
-/// promoted after a short wait, or as soon as one of its clients connects, and its sessions are adopted provisionally.
+/// The replica of a dead primary is promoted at once, unless another node may have a newer one. A primary that is
+/// merely unreachable may still serve its clients behind a network partition. In these two uncertain cases, the replica
+/// is promoted after a short wait, or as soon as one of its clients connects, and its sessions are adopted
+/// provisionally.
 ///
 /// A value without I/O or clock.
 package struct PromotionCore: Sendable {

@@ -7,8 +7,8 @@ package import NIOCore
 /// reports that it has failed or left. It is then *absent*, and may return with copies of sessions. The node keeps four
 /// things for it, each for as long as it is needed. The member is *gone* when all four have ended.
 ///
-/// 1. **A recent absence** makes sessions keep their histories and, unless the member left gracefully, makes the cluster
-///    unhealthy. It ends after 24 hours.
+/// 1. **A recent absence** makes sessions keep their histories and, unless the member left gracefully, makes the
+///    cluster unhealthy. It ends after 24 hours.
 /// 2. **A durable record** exists if the member has a data directory. It makes the broker keep histories, retained
 ///    deletions and ended sessions. It has no time limit.
 /// 3. **An active roster entry** makes the outbox store messages for the member. It ends when the member is *released*,
@@ -95,8 +95,8 @@ package struct MemberTable: Sendable {
         self.recent[name] = nil
     }
 
-    /// A linked member has reported whether it has a data directory. Call it before `onStoresSessions`, while the roster
-    /// still describes the member's previous process.
+    /// A linked member has reported whether it has a data directory. Call it before `onStoresSessions`, while the
+    /// roster still describes the member's previous process.
     package mutating func onReport(from node: NodeID, isDurable: Bool, directory: DataDirectoryID?, ownEpoch: UInt64) {
         var record = self.durable[node.name] ?? MemberRecords.Record(epoch: node.epoch, ownEpoch: ownEpoch)
         if let directory { self.register.onDirectoryInUse(directory, by: node.name) }
@@ -233,7 +233,8 @@ package struct MemberTable: Sendable {
         return Array(members.prefix(AbsentMember.countMax))
     }
 
-    /// The members that left before this process started. This node may have forgotten their failovers when it restarted.
+    /// The members that left before this process started. This node may have forgotten their failovers when it
+    /// restarted.
     package var earlierDepartures: [AbsentMember] {
         let names: [String] = Array(self.storedDepartures.sorted().prefix(AbsentMember.countMax))
         return names.map { AbsentMember(name: $0, ageSeconds: AbsentMember.unknownAge, hasLeft: true) }

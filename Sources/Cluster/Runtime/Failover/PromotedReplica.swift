@@ -15,7 +15,8 @@ import Foundation
 /// reconnect. `PromotionShell` describes the whole failover.
 ///
 /// The broker itself knows that it is temporary (`BrokerConfiguration.promotion`). It uses its host's access rules and
-/// bridges, leaves making room and moving jobs to the adopting node, keeps its delivery histories, and can postpone wills.
+/// bridges, leaves making room and moving jobs to the adopting node, keeps its delivery histories, and can postpone
+/// wills.
 final class PromotedReplica: Sendable {
     /// A member with which the promoted replica must link.
     struct Member: Hashable, Sendable {
