@@ -223,7 +223,8 @@ def frozen(options: argparse.Namespace) -> Iterator[str]:
         for name, run in runs.items():
             times = run.result()
             print_row(name, len(times), *(f"{value:,.1f}" for value in (times[0], quantile(times, 0.5), max(times))))
-            if max(times) > options.bound:
+            # A connect waits a second for the stopped node's response to its claim.
+            if max(times) > options.bound + (1000 if name.startswith("connect") else 0):
                 yield name
         retained = len(runs["retained"].result()) + 1 if "retained" in runs else 0
         until(
@@ -284,7 +285,7 @@ def parse_arguments() -> argparse.Namespace:
     add = add_command(frozen, FROZEN_SCENARIOS, shards=2)
     add("--nodes", type=positive, default=3, help="cluster size (default: 3)")
     add("--seconds", type=float, default=8, help="how long the node is stopped (default: 8)")
-    add("--bound", type=float, default=250, metavar="MS", help="the allowed response time (default: 250)")
+    add("--bound", type=float, default=250, metavar="MS", help="the allowed delay (default: 250)")
     return parser.parse_args()
 
 

@@ -4,6 +4,7 @@ With `--full`, the nodes first run the last release.
 """
 
 import os
+import signal
 import subprocess
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from support import dunlin
 from support.crowd import Crowd
 from support.data_files import database_format
-from support.dunlin import OLD_BINARY
+from support.dunlin import OLD_BINARY, Client, settle, unique
 from support.failover import told, wait_for_copies
 from support.storage import retained
 from support.tiers import full_only
@@ -53,6 +54,41 @@ def test_a_rolling_upgrade_loses_no_messages_and_leaves_every_node_with_a_replic
         crowd.go_on(1000)
         crowd.settle()
     print(crowd.figures())
+
+
+@pytest.mark.full
+def test_sessions_that_begin_while_one_of_three_nodes_is_frozen_survive_each_step_of_an_upgrade(
+    cluster, tmp_path, monkeypatch
+):
+    nodes = []
+    with monkeypatch.context() as patch:
+        patch.setattr(dunlin, "BINARY", OLD_BINARY)
+        for number in range(3):
+            # With this profile, a frozen node stays a member for twenty seconds.
+            flags = ["--data", str(tmp_path / f"data{number}"), "--gossip-profile", "wan"]
+            nodes.append(cluster.node(f"n{number}", join=nodes[:1], flags=flags))
+    for upgraded in nodes:
+        wait_for_copies(nodes)
+        upgraded.join = nodes
+        upgraded.terminate()
+        upgraded.start()
+        for frozen in nodes:
+            wait_for_copies(nodes)
+            first, second = (node for node in nodes if node is not frozen)
+            topic, name = unique("frozen"), unique("client")
+            frozen.pause()
+            try:
+                with Client(first, name, clean=False, expiry=300) as client:
+                    client.subscribe(topic, 1)
+                    settle(client, topic, [second])
+                with Client(second) as publisher:
+                    publisher.publish(topic, "queued", 1)
+            finally:
+                frozen.process.send_signal(signal.SIGCONT)
+            with Client(frozen, name, clean=False, expiry=300) as client:
+                assert client.session_present
+                assert client.payloads(1) == ["queued"]
+    assert not any("malformed" in node.log() for node in nodes)
 
 
 @pytest.mark.full

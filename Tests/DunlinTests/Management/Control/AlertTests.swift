@@ -105,7 +105,6 @@ struct AlertTests {
             dead: ["n3"],
             missing: [
                 .init(name: "n3", reason: .unlinked), .init(name: "n4", reason: .unresponsive),
-                .init(name: "n5", reason: .old),
             ],
             bridges: [bridge]
         )

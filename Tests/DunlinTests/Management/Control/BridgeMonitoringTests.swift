@@ -56,12 +56,14 @@ struct BridgeMonitoringTests {
         "'node check' reports a bridge that is missing on some nodes or whose settings differ between nodes"
     )
     func differences() async throws {
-        let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest().encodedLine())
+        var router = ControlRouter(release: "9.9.9")
+        router.add(BridgesRequest.self) { _ in BridgesRequest.Response(items: []) }
+        let none = await router.respond(BridgesRequest().encodedLine())
         let survey = try self.survey(
             self.item("a", .standby, settings: "other"),
             self.item("b", .connecting),
             self.item("c", .orphaned),
-            peers: [PeerResponse(name: "d", outcome: .response(ByteBuffer(bytes: refusal)))]
+            peers: [PeerResponse(name: "d", outcome: .response(ByteBuffer(bytes: none)))]
         )
         let expected = [
             "bridge hq has different settings on a and b", "bridge hq is configured on b but not on c",

@@ -110,6 +110,7 @@ struct StatusTests {
             link.isInSync = true
             cluster.links = [link, Self.link("n3", .connecting(reason: "no"))]
         }
+        response.node.acceptsClients = false
         #expect(Readiness.obstacles(response) == ["the node is starting or stopping and does not accept clients"])
         response.node.acceptsClients = true
         response.storage = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
@@ -151,7 +152,8 @@ struct StatusTests {
         #expect(response.node.text == text)
         #expect(response.text.hasPrefix(text + "\nbroker\n"))
         let node = try #require(try Self.json(response)["node"] as? [String: Any])
-        #expect(Set(node.keys) == ["name", "release", "uptime_seconds", "boot_epoch", "listeners"])
+        let keys: Set = ["name", "release", "uptime_seconds", "boot_epoch", "listeners", "accepts_clients", "rejected"]
+        #expect(Set(node.keys) == keys)
     }
 
     @Test("broker counters that are zero appear in the status JSON but are omitted from the status text")
