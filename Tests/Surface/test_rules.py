@@ -18,7 +18,14 @@ public struct Broker {
 
 
 def test_only_public_declarations_are_names_of_the_library():
-    names = ["Broker", "Broker.port", "Broker.stop", "Broker.Ending", "Broker.Ending.expired", "Broker.Ending.abandoned"]
+    names = [
+        "Broker",
+        "Broker.port",
+        "Broker.stop",
+        "Broker.Ending",
+        "Broker.Ending.expired",
+        "Broker.Ending.abandoned",
+    ]
     assert list(public_names([LIBRARY])) == [f"swift {name}" for name in names]
 
 
