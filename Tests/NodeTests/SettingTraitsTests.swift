@@ -54,14 +54,14 @@ struct SettingTraitsTests {
         #expect(reloaded.listeners.first?.connectRate?.perSecond == 3)
     }
 
-    @Test("comparing the settings of two nodes reports differences only for the requested keys, in a fixed order")
+    @Test("comparing the settings of two nodes reports differences only for the requested keys, in their order")
     func comparison() throws {
         let own = SettingsRequest.Response(node: "a", settings: try Self.settings("max-sessions: 5\n").items)
         let yaml = "max-sessions: 6\nmax-inflight: 7\nretain: false\nlog-level: debug\n"
         let other = SettingsRequest.Response(node: "b", settings: try Self.settings(yaml).items)
         let expected = [
-            "retain is true on a and false on b", "max-sessions is 5 on a and 6 on b",
-            "max-inflight is 1000 on a and 7 on b",
+            "max-inflight is 1000 on a and 7 on b", "max-sessions is 5 on a and 6 on b",
+            "retain is true on a and false on b",
         ]
         #expect(SettingsComparison.compare(own, other, keys: ["max-inflight", "max-sessions", "retain"]) == expected)
     }

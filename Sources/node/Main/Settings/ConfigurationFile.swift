@@ -80,16 +80,17 @@ struct ConfigurationFile {
             .contains { !$0.isASCII && ($0.properties.isWhitespace || $0 == "\u{FEFF}") }
     }
 
-    private mutating func read(_ yaml: String) {
+    private mutating func read(_ text: String) {
         // libyaml refuses a tab in a blank line or before a comment, so such lines are emptied.
-        let lines: [Substring] = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        let lines: [Substring] = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
             .map { line in (line.first { !$0.isWhitespace } ?? "#") == "#" ? "" : line }
         if let index: Int = lines.firstIndex(where: Self.hasPastedSpace) {
             let problem: String = "a no-break space or other invisible character; retype the line, or quote the value"
             return self.layer.problems.append("\(self.path) line \(index + 1): \(problem)")
         }
+        let yaml: String = lines.joined(separator: "\n")
         do throws(YAMLError) {
-            guard let root = try YAMLComposer.compose(lines.joined(separator: "\n")), !Self.isNull(root) else { return }
+            guard let root = try YAMLComposer.compose(yaml), !Self.isNull(root) else { return }
             guard let mapping = root.mapping else {
                 self.report(root, "the file must consist of keys and values, such as \"mqtt-port: 1883\"")
                 return
