@@ -91,8 +91,8 @@ package struct JWTKeySet: Sendable {
                 secret = key
             } else if text.first?.isWhitespace == true || text.last?.isWhitespace == true {
                 throw AccessFileError("the secret begins or ends with whitespace; \(Self.ambiguityAdvice)")
-            } else if !file.starts(with: text.utf8), !text.allSatisfy(\.isASCII) {
-                // Random bytes can look like UTF-16.
+            } else if file.first ?? 0 >= 0xFE, text.count(where: \.isASCII) * 2 < text.count {
+                // Random bytes can pass for UTF-16, but then yield almost no ASCII.
                 throw AccessFileError("the secret begins with a byte order mark; \(Self.ambiguityAdvice)")
             } else {
                 secret = Array(text.utf8)

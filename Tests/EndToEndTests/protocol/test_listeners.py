@@ -110,9 +110,9 @@ def test_a_check_ends_as_the_start_would_for_each_kind_of_file(tmp_path, certifi
         assert started[1].count(str(tmp_path / "absent")) <= 1
 
 
-def test_a_check_takes_a_secret_of_any_bytes(tmp_path):
+def test_a_check_takes_a_binary_secret(tmp_path):
     secret = tmp_path / "secret"
-    secret.write_bytes(bytes([0xFF, 0xFE]) * 30)
+    secret.write_bytes(bytes([0xFF, 0x00]) * 30)
     ports = ["--mqtt-port", "0", "--gossip-port", "off"]
     command = [*CHECK, *ports, "--jwt-secret-file", str(secret)]
     assert subprocess.run(command, capture_output=True, timeout=PATIENCE, env=ENVIRONMENT).returncode == 0

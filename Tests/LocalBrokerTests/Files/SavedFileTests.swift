@@ -48,7 +48,7 @@ struct SavedFileTests {
     )
     func secret(form: FileForm) async throws {
         try await TestFiles.run { files in
-            let secret = "a secret of more than 32 bytes, in ASCII"
+            let secret = "a secret of more than 32 bytes, with ä"
             var configuration = JWTConfiguration()
             configuration.secretFile = try files.write("secret", form.bytes(secret + "\n"))
             let keys = try JWTKeySet(configuration)
