@@ -22,17 +22,6 @@ from support.wire import DISCONNECT, UNSUBACK, packet, unsubscribe
 MINUTE, HOUR, DAY, YEAR = 60, 3600, 86_400, 365 * 86_400
 
 
-def wait_for_disk(box):
-    """Waits until no write hangs. A full disk keeps failing, but each further failure shows that it responds."""
-    failures = status(box).get("storage", {}).get("failures")
-
-    def responds():
-        storage = status(box).get("storage", {})
-        return not storage.get("failing") or storage["failures"] > failures
-
-    until(responds, "the disk responds")
-
-
 class Box(Node):
     """Starts with the settings that its binary's `init` writes, changed by `settings` and then by `flags`."""
 
@@ -159,7 +148,7 @@ class Site:
                 if box.is_running:
                     # A request wakes the event loops, which then run their overdue timers. A disk operation that spans
                     # the step looks like a hang, and must end before the next step makes the node give up.
-                    wait_for_disk(box)
+                    until(lambda box=box: not status(box).get("storage", {}).get("error"), "the disk responds")
 
     def settle(self):
         wait_for_copies(self.boxes)
