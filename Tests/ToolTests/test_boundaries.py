@@ -115,6 +115,19 @@ def test_component_types_do_not_refer_to_the_type_that_owns_them(owner: str, par
     assert [place for place in places if any(file in place for file in files)] == []
 
 
+def test_a_session_field_is_changed_only_in_the_folder_of_its_section() -> None:
+    broker = SOURCES / "LocalBroker"
+    session = (broker / "Sessions/Session/Session.swift").read_text()
+    sections = re.findall(r"// MARK: (\w+/\w+)\n(.*?)(?=// MARK|    init)", session, re.DOTALL)
+    assert sections
+    for folder, text in sections:
+        for field in re.findall(r"^    var (\w+)", text, re.MULTILINE):
+            access = rf"(?:session|member|old|current|\$0)\??\.{field}\b"
+            change = re.compile(rf"(?<!\w)(?<!item\.){access}\??(?: [-+]?= |\.(?:append|insert|take)\b)|&{access}")
+            changers = {path.parent for path in swift_files(broker) if change.search(path.read_text())}
+            assert changers == {broker / folder}, field
+
+
 def test_module_diagram_matches_the_package() -> None:
     manifest = (SOURCES.parent / "Package.swift").read_text()
     targets = dict(re.findall(r'\.(?:target|executableTarget)\(\s*name: "(\w+)",\s*dependencies: \[([^]]*)', manifest))

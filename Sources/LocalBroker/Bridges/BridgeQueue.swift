@@ -40,10 +40,10 @@ struct BridgeQueue {
         guard let policy = self.bridge.policy else { return largest }
         guard let bytes: Int = policy.queueBytes else {
             // As for a client, the disk sets no limit while the queue temporarily takes twice its space.
-            guard self.session.phase == .present, self.session.sink == nil, !self.session.isMerging else {
+            guard self.session.lifecycle.isSettled, self.session.occasional.sink == nil else {
                 return largest
             }
-            return min(self.shard.diskBytesMax(of: self.session, isConnected: false), largest)
+            return min(self.shard.queueLimits.diskBytesMax(of: self.session, isConnected: false), largest)
         }
         return bytes == 0 ? Self.transientBytes : min(bytes, largest)
     }
@@ -86,7 +86,7 @@ struct BridgeQueue {
     func mayHaveShrunk(to bytes: Int) -> Bool {
         guard let policy = self.bridge.policy else { return true }
         // The share of the disk that applied then is not known, but it has a minimum.
-        let mayBeFull: Bool = bytes > (policy.queueBytes == nil ? Shard.shortQueueBytes : self.bytesMax) / 2
+        let mayBeFull: Bool = bytes > (policy.queueBytes == nil ? QueueLimits.shortQueueBytes : self.bytesMax) / 2
         return policy.maximumAgeSeconds != nil || (policy.dropsOldest && mayBeFull)
     }
 
@@ -182,7 +182,7 @@ struct BridgeQueue {
     private func countUnstored(_ size: Int) {
         guard self.shard.shared.storage != nil, let bytes = self.bridge.unstored.add(size: size, now: self.shard.now)
         else { return }
-        self.shard.whenStored {
+        self.shard.journal.whenStored {
             self.bridge.unstored.onStored(bytes, now: self.shard.now)
             self.session.connection?.pumpIfNeeded(self.session)
         }
@@ -215,7 +215,7 @@ struct BridgeQueue {
         }
         if fits(withAllowance: false) || self.expired.makeRoom(fits: fits) { return true }
         let excess: Int = self.session.state.queue.byteCount - allowed
-        if policy.queueBytes == nil, self.shard.mayExceedDiskShare(by: excess, disconnectedAt: nil) {
+        if policy.queueBytes == nil, self.shard.queueLimits.mayExceedDiskShare(by: excess, disconnectedAt: nil) {
             // The queue may keep this size, so that `trim` does not drop as much later.
             self.bridge.oversize = (nil, self.capacity() + excess + MessageID.size)
             return true
@@ -223,7 +223,7 @@ struct BridgeQueue {
         // A message that exceeds the whole queue must not empty it.
         let dropsOldest: Bool = policy.dropsOldest && allowed >= 0
         if dropsOldest { self.dropOldest(above: allowed) }
-        self.shard.readTail(of: self.session)
+        self.shard.tails.read(of: self.session)
         // If the oldest messages are in storage, `trim` drops them when they have been read.
         if dropsOldest, self.session.state.queue.tail.count > 0 || self.session.state.queue.byteCount <= allowed {
             return true
@@ -257,7 +257,7 @@ struct BridgeQueue {
             }
         }
         _ = self.session.state.queue.dropOldestWaiting()
-        self.shard.storeChanges(of: self.session)
+        self.shard.journal.storeChanges(of: self.session)
         guard oldest.qos == .exactlyOnce, oldest.packetID != 0, self.bridge.needsRelease(),
             self.session.state.queue.find(oldest.packetID) == nil
         else { return }
@@ -267,7 +267,7 @@ struct BridgeQueue {
 
     private func noteDropped(_ reason: String) {
         self.shard.statistics.droppedQueueFull += 1
-        self.shard.noteDropped(of: self.session, .queueFull)
+        self.shard.drops.noteDropped(of: self.session, .queueFull)
         guard self.bridge.dropLines.take(self.shard.now) else { return }
         self.shard.logger.warning(
             "dropping messages for a bridge: \(reason)",

@@ -64,15 +64,15 @@ extension BridgeSessionConnection {
             _ = source.session.state.queue.dropOldestWaiting()
             count += 1
         }
-        self.shard.storeChanges(of: source.session)
-        self.shard.readTail(of: source.session)
+        self.shard.journal.storeChanges(of: source.session)
+        self.shard.tails.read(of: source.session)
         link.connection.pump()
         return count
     }
 
     /// The session's queue; nil while the session is migrating or being merged.
     private var settledQueue: BridgeQueue? {
-        guard let session, session.phase == .present, session.cutover == nil, session.sink == nil, !session.isMerging
+        guard let session, session.lifecycle.isSettled, session.cutover == nil, session.occasional.sink == nil
         else { return nil }
         return self.queue
     }
@@ -101,7 +101,7 @@ extension BridgeQueue {
             return true
         }
         self.shard.delivery.beginMessage()
-        self.shard.enqueueInTail(message, for: self.session, qos, retain, 0, 0)
+        self.shard.tails.enqueue(message, for: self.session, qos, retain, 0, 0)
         self.shard.delivery.beginMessage()
         return true
     }

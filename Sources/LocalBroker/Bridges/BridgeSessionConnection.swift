@@ -70,9 +70,9 @@ package final class BridgeSessionConnection {
         guard session.state.received.count > 0 else { return done() }
         for packetID in session.state.received.all {
             _ = session.state.received.remove(packetID)
-            self.shard.forgetReceipt(packetID, of: session)
+            self.shard.journal.forgetReceipt(packetID, of: session)
         }
-        self.shard.whenStored(session, done)
+        self.shard.journal.whenStored(session, done)
     }
 
     /// Encodes messages in flight again, for a bridge that retries them on the same connection.

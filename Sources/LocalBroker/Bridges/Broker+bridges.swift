@@ -82,7 +82,7 @@ extension Shard {
         self.beginTick()
         for session in self.sessions.bridges where session.phase == .present {
             BridgeQueue(session, shard: self)?.trim()
-            self.readTail(of: session)
+            self.tails.read(of: session)
             session.connection?.pump()
         }
     }

@@ -86,7 +86,7 @@ extension Broker {
             if letters.count < limit, let letter = DeadLetter(record: record) { letters.append(letter) }
         }
         guard letters.count < limit, session.state.queue.tail.count > 0 else { return respond(letters) }
-        shard.read(
+        shard.journal.read(
             TailRead(
                 session: session.state.storedNumber,
                 after: session.state.queue.tail.after,

@@ -19,23 +19,23 @@ struct OwedReleases {
     /// Gives up on the PUBRELs that several connections have left unacknowledged. Some clients disconnect when a PUBREL
     /// has an unknown identifier, and would otherwise never stay connected.
     func onConnected() {
-        guard self.session.state.owedReleases.count > 0, !self.session.isBridge else { return }
+        guard self.session.state.occasional.owedReleases.count > 0, !self.session.isBridge else { return }
         let (key, now): (UInt64, NIODeadline) = (self.clientKey, self.shard.now)
         guard self.shard.shared.unacknowledgedReleases.withLock({ $0.add(key, now: now).count }) > Self.attemptsMax
         else {
             return
         }
-        for packetID in self.session.state.owedReleases.all { self.remove(packetID) }
+        for packetID in self.session.state.occasional.owedReleases.all { self.remove(packetID) }
     }
 
     private var clientKey: UInt64 { self.session.clientID.withBytes { StableHash.hash($0) } }
 
     func insert(_ packetID: UInt16) {
-        if self.session.state.owedReleases.insert(packetID), self.isStored { self.store(packetID) }
+        if self.session.state.occasional.owedReleases.insert(packetID), self.isStored { self.store(packetID) }
     }
 
     func remove(_ packetID: UInt16) {
-        guard self.session.state.owedReleases.remove(packetID) else { return }
+        guard self.session.state.occasional.owedReleases.remove(packetID) else { return }
         let key: UInt64 = self.clientKey
         self.shard.shared.unacknowledgedReleases.withLock { $0.remove(key) }
         if self.isStored { self.deleteStored(packetID) }
@@ -43,22 +43,22 @@ struct OwedReleases {
 
     func storeAll() {
         guard self.isStored else { return }
-        for packetID in self.session.state.owedReleases.all { self.store(packetID) }
+        for packetID in self.session.state.occasional.owedReleases.all { self.store(packetID) }
     }
 
     func deleteAllStored() {
         guard self.isStored else { return }
-        for packetID in self.session.state.owedReleases.all { self.deleteStored(packetID) }
+        for packetID in self.session.state.occasional.owedReleases.all { self.deleteStored(packetID) }
     }
 
     private func store(_ packetID: UInt16) {
         let name: String = StoredReleases.name(session: self.session.state.storedNumber, packetID: packetID)
-        self.shard.store(.put(.setting(Stored.Setting(name: name, value: "1"))))
+        self.shard.journal.store(.put(.setting(Stored.Setting(name: name, value: "1"))))
     }
 
     private func deleteStored(_ packetID: UInt16) {
         let name: String = StoredReleases.name(session: self.session.state.storedNumber, packetID: packetID)
-        self.shard.store(.delete(.setting(name)))
+        self.shard.journal.store(.delete(.setting(name)))
     }
 }
 

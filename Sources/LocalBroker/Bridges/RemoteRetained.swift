@@ -63,7 +63,8 @@ struct RemoteRetained {
 extension BridgeQueue {
     /// Whether every retained change that the remote broker lacks is in the part of the queue that is in memory.
     var hasAllChangesInMemory: Bool {
-        self.session.state.queue.tail.count == 0 && self.session.sink == nil && self.session.state.retained.isEmpty
+        self.session.state.queue.tail.count == 0 && self.session.occasional.sink == nil
+            && self.session.state.retained.isEmpty
             && !MissedRetained(queue: self).isPending
     }
 

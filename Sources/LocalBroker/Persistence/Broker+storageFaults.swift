@@ -51,7 +51,7 @@ extension Broker {
     package func onReplicaInSync() {
         guard self.isStorageIncomplete else { return }
         self.shared.mailboxes[Shard.linkShard].post(
-            .command { $0.store(.delete(.setting(Stored.Setting.incompleteMarkName))) }
+            .command { $0.journal.store(.delete(.setting(Stored.Setting.incompleteMarkName))) }
         )
     }
 

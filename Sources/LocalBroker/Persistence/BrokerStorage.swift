@@ -473,7 +473,7 @@ struct BrokerStorage: Sendable {
     private func writeAndClose(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
         await self.writer.run(on: loop) { tickets, isStored in
             for (shard, tickets) in Dictionary(grouping: tickets, by: \.shard) {
-                mailboxes[shard].post(.command { $0.onStored(tickets, isStored) })
+                mailboxes[shard].post(.command { $0.journal.onStored(tickets, isStored) })
             }
         }
         do {

@@ -43,8 +43,8 @@ extension Broker {
 
     package func storeIsolation(_ start: IsolationStart?) {
         guard OutboxStorage(of: self).isDurable else { return }
-        guard let start else { return self.linkShard.store(.delete(.setting(IsolationStart.settingName))) }
+        guard let start else { return self.linkShard.journal.store(.delete(.setting(IsolationStart.settingName))) }
         let setting = Stored.Setting(name: IsolationStart.settingName, value: "\(start.date) \(start.clock)")
-        self.linkShard.store(.put(.setting(setting)))
+        self.linkShard.journal.store(.put(.setting(setting)))
     }
 }

@@ -56,6 +56,6 @@ extension Broker {
     package func keep(members: [KnownMember]) {
         guard self.storage != nil else { return }
         let shard = self.shards[Shard.linkShard]
-        shard.eventLoop.execute { shard.value.store(.put(.setting(KnownMember.setting(members)))) }
+        shard.eventLoop.execute { shard.value.journal.store(.put(.setting(KnownMember.setting(members)))) }
     }
 }

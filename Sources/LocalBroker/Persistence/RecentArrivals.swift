@@ -143,7 +143,7 @@ extension Shard {
         let (number, isFirst) = self.shared.recentArrivals.withLock { arrivals in
             let isFirst = arrivals.isEmpty
             let number = arrivals.number(record, behind: last, shardCount: self.shared.shardCount) {
-                self.nextMessage(behind: $0)
+                self.journal.nextMessage(behind: $0)
             }
             return (number, isFirst)
         }

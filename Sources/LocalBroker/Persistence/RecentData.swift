@@ -40,7 +40,7 @@ struct RecentData {
         try await self.copy(.settings) { value in
             guard case .setting(let setting) = value else { return false }
             membership.add(setting)
-            if setting.name.hasPrefix(ProvisionalSession.settingPrefix) { unresumed.insert(setting.name) }
+            if setting.name.hasPrefix(SessionMark.prefix) { unresumed.insert(setting.name) }
             return Self.settingPrefixes.contains(where: setting.name.hasPrefix)
         }
         guard let start = membership.isolation else { return }
@@ -50,7 +50,7 @@ struct RecentData {
             // If a client was connected when its node failed, loading has set its disconnect time to that of the
             // restart.
             let wasUsed = session.disconnectedAt == 0 || session.disconnectedAt > start.clock
-            if wasUsed, !unresumed.contains(ProvisionalSession.settingName(ofSession: session.number)) {
+            if wasUsed, !unresumed.contains(SessionMark.name(session: session.number)) {
                 sessions.insert(session.number)
             }
             return sessions.contains(session.number)

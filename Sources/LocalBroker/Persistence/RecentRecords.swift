@@ -116,7 +116,7 @@ extension Shard {
                 self?.recentRecords.removeAll()
             }
         }
-        return self.recentRecords.number(record, behind: last) { self.nextMessage(behind: last) }
+        return self.recentRecords.number(record, behind: last) { self.journal.nextMessage(behind: last) }
     }
 
     /// Stores a delivery whose number comes from `number` or `numberArrival`.
@@ -124,6 +124,6 @@ extension Shard {
         let known: [UInt8]? =
             self.recentRecords.latest.flatMap { $0.number == entry.message ? $0.record : nil }
             ?? self.shared.recentArrivals.withLock { $0.record(numbered: entry.message) }
-        self.store(.enqueue(Stored.Delivery(entry, session), record: known ?? record.bytes))
+        self.journal.store(.enqueue(Stored.Delivery(entry, session), record: known ?? record.bytes))
     }
 }

@@ -3,9 +3,9 @@ extension Shard {
     /// sync setting. Requires a storage.
     func whenDurable(_ body: @escaping () -> Void) {
         // The changes may have to wait for disk space or for other shards, so an earlier sync could miss them.
-        self.whenStored {
+        self.journal.whenStored {
             self.shared.storage?.requestSync()
-            self.whenStored(body)
+            self.journal.whenStored(body)
         }
     }
 }

@@ -7,8 +7,9 @@ extension Shard {
     func storeEarly(_ session: Session) {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.update(session)
-        let isNew: Bool = exchange(&session.isNumberedOnArrival, with: false)
-        if session.isUnstored { self.storeMigrated(session, isNew: isNew) }
+        let stored: SessionLifecycle.Storage = session.lifecycle.onStoring()
+        let isNew: Bool = stored == .empty
+        if stored != .current { self.storeMigrated(session, isNew: isNew) }
         var queue = session.state.queue
         session.state.queue = SessionQueue()
         queue.numberUnstored {
@@ -18,12 +19,11 @@ extension Shard {
         }
         session.state.queue = queue
         let last = session.state.queue.lastMessage
-        if last > session.state.queue.storedThrough { self.sendWhenStored(session, last) }
+        if last > session.state.queue.storedThrough { self.journal.sendWhenStored(session, last) }
     }
 
     /// Stores the state of a session that has migrated here, except for its waiting messages.
     private func storeMigrated(_ session: Session, isNew: Bool) {
-        session.isUnstored = false
         var owed: [FilterKey: RetainedCursor] = [:]
         let isStored = session.state.storedNumber != 0
         session.state.retained.updateAll { delivery in
@@ -36,7 +36,7 @@ extension Shard {
         PublisherReceipts(shard: self, session: session).storeAll()
         OwedReleases(shard: self, session: session).storeAll()
         for packetID in session.state.received.all where !session.state.unconfirmed.contains(packetID) {
-            self.storeReceipt(packetID, of: session)
+            self.journal.storeReceipt(packetID, of: session)
         }
         // The source has already waited for the peers. Without the confirmation, the session's messages would be
         // published again if this node failed.

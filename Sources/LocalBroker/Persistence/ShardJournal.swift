@@ -1,57 +1,8 @@
 import NIOCore
 import Protocol
 
-/// Collects one shard's changes during a tick, submits them to the `StorageWriter`, and tracks who waits for them.
-///
-/// An acknowledged message must survive a crash, but a shard must never block on the disk, and one sync per message
-/// would be far too slow. Shards therefore only describe their changes, and a single writer commits those of all shards
-/// together.
-///
-/// - An *entry* (`JournalEntry`) is one change. A *submission* has the entries and reads of one tick.
-/// - A *promise* (`StoragePromise`) is shared by everything in a tick that waits for storage, such as a PUBACK.
-/// - A *ticket* identifies a submission with promises. The writer returns it with the result.
-/// - A *group* (`StorageGroup`) ties submissions of several shards into one transaction.
-///
-/// The invariant is that a promise is fulfilled as `stored` only when each delivery of its tick has been stored, or
-/// acknowledged by its subscriber. While replicas are awaited, a delivery counts as stored only once it is replicated.
-///
-/// ```text
-/// shard                                      storage writer                        replicas
-/// store, awaitStorage
-/// end of the tick: submitJournal  ------->   SubmissionQueue: complete the groups
-///                                            WriteSchedule: wait until due
-///                                            PendingChanges: combine by key
-///                                            write one transaction       ------->  store the batch
-/// onStored: fulfill the promise   <-------   report the tickets          <-------  confirm
-/// send PUBACK
-/// ```
-///
-/// ## Deferred deliveries
-///
-/// A QoS 1 delivery to a subscriber with a short round trip is *deferred*: it stays in `DeferredDeliveries` for up to
-/// 20 ms. If the subscriber acknowledges it in time, nothing is written, and `Shard.acknowledgeDelivered` fulfills the
-/// promise. An *ordered* change, one that is added with `Shard.store`, must not overtake these deliveries, so it ends
-/// all deferrals. A read also ends all deferrals.
-///
-/// ## Atomicity
-///
-/// A QoS 2 message must be stored in the same transaction as its receipt or link position, or a crash could lose or
-/// duplicate it. The shard therefore submits nothing while a fan-out is unfinished, or while an arriving session has
-/// messages that it cannot store yet (`arriving`). Deliveries on other shards join the transaction through a
-/// `StorageTie`.
-///
-/// ## Failures
-///
-/// - If a write fails, its promises are fulfilled as `failed`, and their messages are not acknowledged as accepted. The
-///   writer keeps the changes and retries them. `Shard.whenStored` waits for a successful attempt, while
-///   `Shard.afterStorage` continues after the first.
-/// - If the disk is full, new messages wait in the `StorageBacklog` while deletions commit. Promises are *partial*
-///   until the backlog before them has been written.
-/// - A crash loses the changes that were not written. Their messages were not acknowledged, so the publishers send them
-///   again. A lost deletion repeats a QoS 1 delivery.
-///
-/// `docs/internals/write-path.md` has the timings.
-struct ShardJournal {
+/// What a `ShardJournal` has collected, and who waits for it.
+struct PendingWrites {
     fileprivate var entries: [JournalEntry] = []
     /// The promise that everything collected so far will be stored.
     fileprivate(set) var promise: StoragePromise?
@@ -208,26 +159,79 @@ struct ShardJournal {
     }
 }
 
-extension Shard {
+/// Collects one shard's changes during a tick, submits them to the `StorageWriter`, and tracks who waits for them.
+///
+/// An acknowledged message must survive a crash, but a shard must never block on the disk, and one sync per message
+/// would be far too slow. Shards therefore only describe their changes, and a single writer commits those of all shards
+/// together.
+///
+/// - An *entry* (`JournalEntry`) is one change. A *submission* has the entries and reads of one tick.
+/// - A *promise* (`StoragePromise`) is shared by everything in a tick that waits for storage, such as a PUBACK.
+/// - A *ticket* identifies a submission with promises. The writer returns it with the result.
+/// - A *group* (`StorageGroup`) ties submissions of several shards into one transaction.
+///
+/// The invariant is that a promise is fulfilled as `stored` only when each delivery of its tick has been stored, or
+/// acknowledged by its subscriber. While replicas are awaited, a delivery counts as stored only once it is replicated.
+///
+/// ```text
+/// shard                                      storage writer                        replicas
+/// store, awaitStorage
+/// end of the tick: submitJournal  ------->   SubmissionQueue: complete the groups
+///                                            WriteSchedule: wait until due
+///                                            PendingChanges: combine by key
+///                                            write one transaction       ------->  store the batch
+/// onStored: fulfill the promise   <-------   report the tickets          <-------  confirm
+/// send PUBACK
+/// ```
+///
+/// ## Deferred deliveries
+///
+/// A QoS 1 delivery to a subscriber with a short round trip is *deferred*: it stays in `DeferredDeliveries` for up to
+/// 20 ms. If the subscriber acknowledges it in time, nothing is written, and `ShardJournal.acknowledgeDelivered` fulfills the
+/// promise. An *ordered* change, one that is added with `ShardJournal.store`, must not overtake these deliveries, so it ends
+/// all deferrals. A read also ends all deferrals.
+///
+/// ## Atomicity
+///
+/// A QoS 2 message must be stored in the same transaction as its receipt or link position, or a crash could lose or
+/// duplicate it. The shard therefore submits nothing while a fan-out is unfinished, or while an arriving session has
+/// messages that it cannot store yet (`arriving`). Deliveries on other shards join the transaction through a
+/// `StorageTie`.
+///
+/// ## Failures
+///
+/// - If a write fails, its promises are fulfilled as `failed`, and their messages are not acknowledged as accepted. The
+///   writer keeps the changes and retries them. `ShardJournal.whenStored` waits for a successful attempt, while
+///   `ShardJournal.afterStorage` continues after the first.
+/// - If the disk is full, new messages wait in the `StorageBacklog` while deletions commit. Promises are *partial*
+///   until the backlog before them has been written.
+/// - A crash loses the changes that were not written. Their messages were not acknowledged, so the publishers send them
+///   again. A lost deletion repeats a QoS 1 delivery.
+///
+/// `docs/internals/write-path.md` has the timings.
+struct ShardJournal {
+    let shard: Shard
+    private var shared: BrokerShared { self.shard.shared }
+
     /// Adds an ordered change, which ends all deferrals. Requires a storage.
     func store(_ entry: JournalEntry) {
-        if !self.journal.isUrgent { self.journal.stopDeferring() }
-        self.journal.urgency = .immediate
-        self.journal.entries.append(entry)
-        self.beginTick()
+        if !self.shard.pending.isUrgent { self.shard.pending.stopDeferring() }
+        self.shard.pending.urgency = .immediate
+        self.shard.pending.entries.append(entry)
+        self.shard.beginTick()
     }
 
     /// Adds a change that no acknowledgement covers. It is written within a second.
     func storeInBackground(_ entry: JournalEntry) {
-        self.journal.entries.append(entry)
-        self.journal.backgroundCount += 1
-        self.beginTick()
+        self.shard.pending.entries.append(entry)
+        self.shard.pending.backgroundCount += 1
+        self.shard.beginTick()
     }
 
     /// Makes this tick's acknowledgements wait for all submitted changes, including those in the background.
     func requireWrite() {
-        if !self.journal.isUrgent { self.journal.stopDeferring() }
-        self.beginTick()
+        if !self.shard.pending.isUrgent { self.shard.pending.stopDeferring() }
+        self.shard.beginTick()
     }
 
     /// Lets the subscribers' acknowledgements fulfill this tick's promise if its messages do not fit on the disk.
@@ -242,16 +246,16 @@ extension Shard {
     ///
     /// - Parameter atPeersToo: also for the next messages that go to each peer or to the outbox.
     func skipWriteDelay(atPeersToo: Bool = false) {
-        guard self.configuration.writeDelay > .zero else { return }
-        self.journal.skipsWriteDelay = true
+        guard self.shard.configuration.writeDelay > .zero else { return }
+        self.shard.pending.skipsWriteDelay = true
         if atPeersToo { self.shared.waitingPublishers.requestWrite() }
-        self.beginTick()
+        self.shard.beginTick()
     }
 
     /// Requests a read, which sees everything that was submitted before it.
     func read(_ read: TailRead) {
-        self.journal.reads.append(read)
-        self.beginTick()
+        self.shard.pending.reads.append(read)
+        self.shard.beginTick()
     }
 
     /// Returns this tick's promise, which resumes the connection's acknowledgements when it is fulfilled.
@@ -262,9 +266,9 @@ extension Shard {
     }
 
     func awaitStorage() -> StoragePromise {
-        let promise = self.journal.promise ?? StoragePromise()
-        self.journal.promise = promise
-        self.beginTick()
+        let promise = self.shard.pending.promise ?? StoragePromise()
+        self.shard.pending.promise = promise
+        self.shard.beginTick()
         return promise
     }
 
@@ -278,158 +282,173 @@ extension Shard {
 
     /// Submits the collected changes, but only once all messages have reached their receivers. A message's deliveries
     /// and its receipt must be stored atomically.
-    func submitJournal() {
-        guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
-        while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
-        while let session = self.journal.dirtyFingerprints.popLast() {
-            PublisherReceipts(shard: self, session: session).storeChanges()
+    func submit() {
+        guard self.shard.delivery.fanOuts.isEmpty, self.shard.pending.arriving.isEmpty else { return }
+        while let session = self.shard.pending.dirtyHistories.popLast() {
+            self.shard.reconciler.histories.store(session)
         }
-        if self.journal.awaitedShards | self.journal.confirmingShards != 0 { self.delivery.postCrossShardBuffers() }
+        while let session = self.shard.pending.dirtyFingerprints.popLast() {
+            PublisherReceipts(shard: self.shard, session: session).storeChanges()
+        }
+        if self.shard.pending.awaitedShards | self.shard.pending.confirmingShards != 0 {
+            self.shard.delivery.postCrossShardBuffers()
+        }
         if self.shared.storage != nil {
-            let isWaiting = self.shared.waitingPublishers.isAny(now: self.now) || self.isDraining || self.isStopping
-            let count: UInt64 = self.journal.messageCount
-            self.journal.policy.update(hasWaitingPublisher: isWaiting, count: count, now: self.now)
+            let isWaiting =
+                self.shared.waitingPublishers.isAny(now: self.shard.now) || self.shard.isDraining
+                || self.shard.isStopping
+            let count: UInt64 = self.shard.pending.messageCount
+            self.shard.pending.policy.update(hasWaitingPublisher: isWaiting, count: count, now: self.shard.now)
         }
-        if !self.journal.deferred.isEmpty || !self.journal.isUrgent && self.journal.promise?.openShards ?? 0 > 0 {
+        if !self.shard.pending.deferred.isEmpty
+            || !self.shard.pending.isUrgent && self.shard.pending.promise?.openShards ?? 0 > 0
+        {
             self.endDeferringTick()
         }
-        if self.isStopping { self.journal.appendPositions() }
+        if self.shard.isStopping { self.shard.pending.appendPositions() }
         defer {
-            self.journal.isUrgent = false
-            self.journal.hasUndeferred = false
-            self.journal.skipsWriteDelay = false
-            self.journal.urgency = .lazy
-            if !self.journal.isPositionTimerArmed, !self.journal.positions.isEmpty { self.armPositionTimer() }
+            self.shard.pending.isUrgent = false
+            self.shard.pending.hasUndeferred = false
+            self.shard.pending.skipsWriteDelay = false
+            self.shard.pending.urgency = .lazy
+            if !self.shard.pending.isPositionTimerArmed, !self.shard.pending.positions.isEmpty {
+                self.armPositionTimer()
+            }
         }
-        guard !self.journal.isEmpty else { return }
+        guard !self.shard.pending.isEmpty else { return }
         guard let storage = self.shared.storage else {
             preconditionFailure("without a storage nothing is to be stored")
         }
-        storage.submit(self.journal.takeSubmission(shard: self.index), from: self.index)
+        storage.submit(self.shard.pending.takeSubmission(shard: self.shard.index), from: self.shard.index)
     }
 
     /// Stores the link positions soon. This bounds how much a peer resends after this node crashes, if the link
     /// acknowledgements to that peer were lost.
     private func armPositionTimer() {
-        self.journal.isPositionTimerArmed = true
-        self.eventLoop.assumeIsolated().scheduleTask(in: WriteSchedule.lazyTime * 2) { [weak self] in
-            self?.journal.isPositionTimerArmed = false
-            guard let self, !self.isStopping, !self.journal.positions.isEmpty else { return }
-            self.journal.appendPositions()
-            self.journal.urgency = .immediate
-            self.beginTick()
+        self.shard.pending.isPositionTimerArmed = true
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: WriteSchedule.lazyTime * 2) { [weak shard] in
+            shard?.pending.isPositionTimerArmed = false
+            guard let shard, !shard.isStopping, !shard.pending.positions.isEmpty else { return }
+            shard.pending.appendPositions()
+            shard.pending.urgency = .immediate
+            shard.beginTick()
         }
     }
 
     /// Fulfills the promises whose deferred deliveries have all been acknowledged by their subscribers.
     func acknowledgeDelivered() {
-        guard !self.journal.deferred.isEmpty else { return }
-        while let promise = self.journal.deferred.takeSatisfied() {
+        guard !self.shard.pending.deferred.isEmpty else { return }
+        while let promise = self.shard.pending.deferred.takeSatisfied() {
             // The promise also covers the ordered changes that were submitted before it.
-            if self.journal.isUnconfirmed || !self.journal.earlierPromises.isEmpty {
-                self.journal.earlierPromises.append(promise)
+            if self.shard.pending.isUnconfirmed || !self.shard.pending.earlierPromises.isEmpty {
+                self.shard.pending.earlierPromises.append(promise)
                 continue
             }
-            self.journal.releasePositions(of: promise)
-            let barrier: UInt64 = max(promise.barrier, self.journal.barrier)
-            if self.journal.open[barrier]?.append(promise) == nil { self.fulfill(promise, isStored: true) }
+            self.shard.pending.releasePositions(of: promise)
+            let barrier: UInt64 = max(promise.barrier, self.shard.pending.barrier)
+            if self.shard.pending.open[barrier]?.append(promise) == nil { self.fulfill(promise, isStored: true) }
         }
     }
 
     private func endDeferringTick() {
-        guard self.journal.mayDefer, !self.isStopping else { return self.journal.stopDeferring() }
-        let promise: StoragePromise? = self.journal.takePromiseToDefer()
-        let allowance: TimeAmount = self.journal.policy.allowance
+        guard self.shard.pending.mayDefer, !self.shard.isStopping else { return self.shard.pending.stopDeferring() }
+        let promise: StoragePromise? = self.shard.pending.takePromiseToDefer()
+        let allowance: TimeAmount = self.shard.pending.policy.allowance
         // The deferral starts now, not at the beginning of the tick, because the messages have only just been written
         // to their clients.
-        self.journal.deferred.endTick(promise, allowance: allowance, now: self.eventLoop.now)
-        self.journal.takeLate(now: self.now)
-        guard !self.journal.isTimerArmed, let due = self.journal.deferred.timerDue else { return }
-        self.journal.isTimerArmed = true
-        self.eventLoop.assumeIsolated().scheduleTask(deadline: due) {
-            self.journal.isTimerArmed = false
-            if !self.journal.deferred.isEmpty { self.beginTick() }
+        self.shard.pending.deferred.endTick(promise, allowance: allowance, now: self.shard.eventLoop.now)
+        self.shard.pending.takeLate(now: self.shard.now)
+        guard !self.shard.pending.isTimerArmed, let due = self.shard.pending.deferred.timerDue else { return }
+        self.shard.pending.isTimerArmed = true
+        self.shard.eventLoop.assumeIsolated().scheduleTask(deadline: due) {
+            self.shard.pending.isTimerArmed = false
+            if !self.shard.pending.deferred.isEmpty { self.shard.beginTick() }
         }
     }
 
     /// Returns how this tick's acknowledgements wait for the other shards that receive its messages, and a bit for each
     /// such shard.
     func takeTie() -> (tie: StorageTie, shards: UInt64)? {
-        let awaited: UInt64 = exchange(&self.journal.awaitedShards, with: 0)
-        let shards: UInt64 = awaited | exchange(&self.journal.confirmingShards, with: 0)
-        guard shards != 0, let promise: StoragePromise = self.journal.promise else { return nil }
+        let awaited: UInt64 = exchange(&self.shard.pending.awaitedShards, with: 0)
+        let shards: UInt64 = awaited | exchange(&self.shard.pending.confirmingShards, with: 0)
+        guard shards != 0, let promise: StoragePromise = self.shard.pending.promise else { return nil }
         // If this tick writes anyway, the other shards join that write instead of causing a second one.
-        guard awaited == 0, !self.journal.isUrgent, !self.journal.hasUndeferred, self.journal.mayDefer else {
+        guard awaited == 0, !self.shard.pending.isUrgent, !self.shard.pending.hasUndeferred, self.shard.pending.mayDefer
+        else {
             return (.group(self.addGroup(parts: shards.nonzeroBitCount + 1)), shards)
         }
         promise.openShards += shards.nonzeroBitCount
-        let bound = NIOLoopBound(promise, eventLoop: self.eventLoop)
-        return (.confirmation(bound, skipsWriteDelay: self.journal.skipsWriteDelay), shards)
+        let bound = NIOLoopBound(promise, eventLoop: self.shard.eventLoop)
+        return (.confirmation(bound, skipsWriteDelay: self.shard.pending.skipsWriteDelay), shards)
     }
 
     /// Makes this tick's submission part of another shard's atomic write. That shard's changes to a session are then
     /// also stored before later ones made here.
     func join(_ group: StorageGroup) {
-        self.journal.groups.append(group)
+        self.shard.pending.groups.append(group)
     }
 
     /// Ensures that a session's changes on the shard that it moves to are stored after those made here.
     func leaveStored(_ session: Session, to target: Int) {
         guard session.state.storedNumber != 0 else { return }
-        self.reconciler.histories.onTransfer(of: session)
-        guard target != self.index else { return }
-        self.journal.urgency = .immediate
-        let group = self.addGroup(parts: 2, source: self.index)
-        self.shared.mailboxes[target].post(.command { $0.join(group) })
-        self.beginTick()
+        self.shard.reconciler.histories.onTransfer(of: session)
+        guard target != self.shard.index else { return }
+        self.shard.pending.urgency = .immediate
+        let group = self.addGroup(parts: 2, source: self.shard.index)
+        self.shared.mailboxes[target].post(.command { $0.journal.join(group) })
+        self.shard.beginTick()
     }
 
     /// Like `leaveStored`, for a session that is not stored yet: its messages are stored together with their receipts.
     /// The target must `join` the group before it changes the session.
     func leaveArrived(_ session: Session, to target: Int) -> StorageGroup? {
-        guard self.journal.arriving.remove(session.slot) != nil else { return nil }
-        self.beginTick()
-        self.journal.urgency = .immediate
-        return target == self.index ? nil : self.addGroup(parts: 2, source: self.index)
+        guard self.shard.pending.arriving.remove(session.slot) != nil else { return nil }
+        self.shard.beginTick()
+        self.shard.pending.urgency = .immediate
+        return target == self.shard.index ? nil : self.addGroup(parts: 2, source: self.shard.index)
     }
 
     /// Suspends submissions if an arriving session has already queued messages.
     func noteEarly(_ session: Session) {
         guard self.shared.storage != nil, !session.state.queue.isEmpty else { return }
-        self.journal.arriving.insert(session.slot)
+        self.shard.pending.arriving.insert(session.slot)
     }
 
     private func addGroup(parts: Int, source: Int? = nil) -> StorageGroup {
-        self.journal.lastGroup += 1
-        let group = StorageGroup(number: self.journal.lastGroup << 6 | UInt64(self.index), parts: parts, source: source)
-        self.journal.groups.append(group)
+        self.shard.pending.lastGroup += 1
+        let group = StorageGroup(
+            number: self.shard.pending.lastGroup << 6 | UInt64(self.shard.index),
+            parts: parts,
+            source: source
+        )
+        self.shard.pending.groups.append(group)
         return group
     }
 
     /// Resumes the submissions that were suspended for an arriving session, whose messages are now in the journal.
     func onArrivalStored(_ session: Session) {
-        if self.journal.arriving.remove(session.slot) != nil { self.beginTick() }
+        if self.shard.pending.arriving.remove(session.slot) != nil { self.shard.beginTick() }
     }
 
     /// Fulfills the promises of these tickets with the result of their write.
     func onStored(_ tickets: [StorageWriter.Ticket], _ isStored: Bool) {
-        if !isStored { self.journal.isUnconfirmed = true }
+        if !isStored { self.shard.pending.isUnconfirmed = true }
         for ticket in tickets {
-            if ticket.postponed != nil { self.journal.isUnconfirmed = true }
-            if ticket.awaitsSubscribers { self.journal.subscriberWaits.end(ticket.number, isDelivered: isStored) }
-            while ticket.postponed == nil, let first = self.journal.partial.first, first.number <= ticket.number {
-                self.journal.partial.removeFirst()
+            if ticket.postponed != nil { self.shard.pending.isUnconfirmed = true }
+            if ticket.awaitsSubscribers { self.shard.pending.subscriberWaits.end(ticket.number, isDelivered: isStored) }
+            while ticket.postponed == nil, let first = self.shard.pending.partial.first, first.number <= ticket.number {
+                self.shard.pending.partial.removeFirst()
                 first.promise.isPartial = false
                 self.fulfill(first.promise, isStored: isStored)
             }
-            for promise in self.journal.open.removeValue(forKey: ticket.number) ?? [] {
+            for promise in self.shard.pending.open.removeValue(forKey: ticket.number) ?? [] {
                 promise.isPartial = isStored && ticket.postponed != nil
                 if promise.subscribers == .awaited {
-                    self.journal.subscriberWaits.begin(promise, ticket, isStored: isStored, on: self)
+                    self.shard.pending.subscriberWaits.begin(promise, ticket, isStored: isStored, on: self.shard)
                 }
                 self.fulfill(promise, isStored: isStored && ticket.postponed != .ownMessages)
                 if promise.isPartial, !promise.afterwards.isEmpty {
-                    self.journal.partial.append((number: ticket.number, promise: promise))
+                    self.shard.pending.partial.append((number: ticket.number, promise: promise))
                 }
             }
         }
@@ -447,13 +466,13 @@ extension Shard {
 
     /// Continues the message numbers of an earlier process.
     func continueMessages(from number: UInt64) {
-        self.journal.lastMessage = number >> 6
+        self.shard.pending.lastMessage = number >> 6
     }
 
     func nextMessage(behind last: UInt64) -> UInt64 {
-        self.journal.lastMessage = max(self.journal.lastMessage, last >> 6) + 1
-        self.journal.messageCount &+= 1
-        return self.journal.lastMessage << 6 | UInt64(self.index)
+        self.shard.pending.lastMessage = max(self.shard.pending.lastMessage, last >> 6) + 1
+        self.shard.pending.messageCount &+= 1
+        return self.shard.pending.lastMessage << 6 | UInt64(self.shard.index)
     }
 
     /// Stores the last message of a session's queue.
@@ -465,18 +484,15 @@ extension Shard {
         if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false,
             !session.isQueuingUnacknowledged
         {
-            if self.now >= session.roundTrip.nextSample { self.beginSample(of: entry.message, session) }
-            if session.roundTrip.value <= self.journal.policy.limit, !self.journal.isUrgent,
-                self.journal.deferred.add(
-                    delivery,
-                    { MessageRecord.append(message, qos: message.qos, to: &$0) }
-                )
+            if self.shard.now >= session.roundTrip.nextSample { self.beginSample(of: entry.message, session) }
+            if session.roundTrip.value <= self.shard.pending.policy.limit, !self.shard.pending.isUrgent,
+                self.shard.pending.deferred.add(delivery, { MessageRecord.append(message, qos: message.qos, to: &$0) })
             {
                 session.state.lastDeferred = entry.message
-                return self.beginTick()
+                return self.shard.beginTick()
             }
         }
-        self.storeUndeferred(delivery, record: self.delivery.storedRecord(of: message), of: session)
+        self.storeUndeferred(delivery, record: self.shard.delivery.storedRecord(of: message), of: session)
         if entry.qos == .exactlyOnce { self.sendWhenStored(session, entry.message) }
     }
 
@@ -486,27 +502,27 @@ extension Shard {
             return self.store(.enqueue(delivery, record: record))
         }
         // A delivery must not be stored before the session's earlier deliveries, or a crash could leave a gap.
-        if self.journal.deferred.mayHold(session.state.lastDeferred) { self.journal.stopDeferring() }
+        if self.shard.pending.deferred.mayHold(session.state.lastDeferred) { self.shard.pending.stopDeferring() }
         if session.isQueuingUnacknowledged, let bridge: BridgeSession = session.bridge {
             bridge.firstUnacknowledged = min(bridge.firstUnacknowledged, delivery.message)
-            self.journal.transientCount += 1
+            self.shard.pending.transientCount += 1
         } else {
-            self.journal.hasUndeferred = true
+            self.shard.pending.hasUndeferred = true
         }
-        self.journal.entries.append(.enqueue(delivery, record: record))
-        self.beginTick()
+        self.shard.pending.entries.append(.enqueue(delivery, record: record))
+        self.shard.beginTick()
     }
 
     @inline(never)
     private func beginSample(of message: UInt64, _ session: Session) {
-        session.roundTrip.beginSample(of: message, now: self.now)
-        self.journal.policy.note(roundTrip: session.roundTrip.value)
+        session.roundTrip.beginSample(of: message, now: self.shard.now)
+        self.shard.pending.policy.note(roundTrip: session.roundTrip.value)
     }
 
     @inline(never)
     private func endSample(of session: Session) {
-        session.roundTrip.endSample(now: self.now)
-        self.journal.policy.note(roundTrip: session.roundTrip.value)
+        session.roundTrip.endSample(now: self.shard.now)
+        self.shard.pending.policy.note(roundTrip: session.roundTrip.value)
     }
 
     /// Calls `body` when a peer may delete the messages that it has sent so far, because each is stored or
@@ -516,8 +532,8 @@ extension Shard {
     func whenPeerMayForget(through position: PeerPosition?, isExact: Bool, _ body: @escaping () -> Void) {
         let promise: StoragePromise = self.awaitStorage()
         if let position { promise.positions.append(position) }
-        if isExact { self.journal.stopDeferring() } else { promise.peerWaits += 1 }
-        if exchange(&self.journal.hasPeerWriteRequest, with: false) { self.skipWriteDelay() }
+        if isExact { self.shard.pending.stopDeferring() } else { promise.peerWaits += 1 }
+        if exchange(&self.shard.pending.hasPeerWriteRequest, with: false) { self.skipWriteDelay() }
         self.whenComplete(promise, body)
     }
 
@@ -541,7 +557,7 @@ extension Shard {
             if promise.outcome == .stored { return body() }
             // Do not retry while stopping: the node gets no new replica, and each further attempt would keep its writer
             // running.
-            if !self.isStopping { self.whenStored(body) }
+            if !self.shard.isStopping { self.whenStored(body) }
         }
     }
 
@@ -567,7 +583,7 @@ extension Shard {
         }
         session.state.queue.forgetChanges()
         // The finished messages may be QoS 0 or 2 deliveries or dropped messages, which a crash should not bring back.
-        self.journal.urgency = max(self.journal.urgency, .batched)
+        self.shard.pending.urgency = max(self.shard.pending.urgency, .batched)
     }
 
     /// Deletes a stored delivery that has been acknowledged or dropped.
@@ -575,13 +591,13 @@ extension Shard {
     func storeFinished(_ message: UInt64, of session: Session) {
         let number = session.state.storedNumber
         // This deletion may overtake the deferred deliveries, because it concerns none of them.
-        if !self.journal.deferred.finish(session: number, message: message) {
-            self.journal.entries.append(.delete(.delivery(session: number, message: message)))
+        if !self.shard.pending.deferred.finish(session: number, message: message) {
+            self.shard.pending.entries.append(.delete(.delivery(session: number, message: message)))
             if session.isBridge, message >= session.bridge?.firstUnacknowledged ?? .max {
-                self.journal.transientCount += 1
+                self.shard.pending.transientCount += 1
             }
         }
-        self.beginTick()
+        self.shard.beginTick()
         if message == session.roundTrip.sampledMessage { self.endSample(of: session) }
     }
 
@@ -589,14 +605,14 @@ extension Shard {
     @discardableResult
     func storeReceipt(_ packetID: UInt16, of session: Session) -> Bool {
         guard session.state.storedNumber != 0 else { return false }
-        self.forgetConfirmation(of: session)
+        self.shard.forgetConfirmation(of: session)
         self.store(.put(.receipt(Stored.Receipt(session: session.state.storedNumber, packetID: packetID))))
         return true
     }
 
     func forgetReceipt(_ packetID: UInt16, of session: Session) {
         guard session.state.storedNumber != 0 else { return }
-        if session.state.received.count == 0 { self.forgetConfirmation(of: session) }
+        if session.state.received.count == 0 { self.shard.forgetConfirmation(of: session) }
         self.store(.delete(.receipt(session: session.state.storedNumber, packetID: packetID)))
     }
 }

@@ -124,9 +124,9 @@ extension Broker {
     package func whenWrittenLocally(_ done: @escaping () -> Void) {
         guard self.storage?.host.writer.hasReplicas == true, !self.linkShard.isStopping else { return }
         let bound: NIOLoopBound<() -> Void> = NIOLoopBound(done, eventLoop: self.linkLoop)
-        self.linkShard.journal.writeObservers.append { bound.eventLoop.execute { bound.value() } }
+        self.linkShard.pending.writeObservers.append { bound.eventLoop.execute { bound.value() } }
         // This gives the next submission a ticket.
-        self.linkShard.awaitStorage().afterwards.append {}
+        self.linkShard.journal.awaitStorage().afterwards.append {}
     }
 
     /// Calls `done` when each shard has made one attempt to store its changes.
@@ -134,7 +134,7 @@ extension Broker {
         let remaining = Countdown(self.shards.count)
         for shard in self.shards {
             shard.eventLoop.execute {
-                shard.value.afterStorage(ifNeeded: true) { if remaining.isLast() { done() } }
+                shard.value.journal.afterStorage(ifNeeded: true) { if remaining.isLast() { done() } }
             }
         }
     }

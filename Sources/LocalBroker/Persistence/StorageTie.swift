@@ -12,10 +12,10 @@ extension Shard {
     /// Ties this shard's writes to the sender's. Call it in the tick that delivers the sender's messages.
     func honor(_ tie: StorageTie, of sender: Int) {
         switch tie {
-        case .group(let group): self.join(group)
+        case .group(let group): self.journal.join(group)
         case .confirmation(let waiting, let skipsWriteDelay):
-            if skipsWriteDelay { self.skipWriteDelay() }
-            let promise: StoragePromise = self.awaitStorage()
+            if skipsWriteDelay { self.journal.skipWriteDelay() }
+            let promise: StoragePromise = self.journal.awaitStorage()
             promise.peerWaits += 1
             promise.afterwards.append {
                 let isStored: Bool = promise.outcome == .stored

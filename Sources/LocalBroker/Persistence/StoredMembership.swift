@@ -75,6 +75,6 @@ extension Broker {
     }
 
     private func storeIfDurable(_ setting: Stored.Setting) {
-        if OutboxStorage(of: self).isDurable { self.linkShard.store(.put(.setting(setting))) }
+        if OutboxStorage(of: self).isDurable { self.linkShard.journal.store(.put(.setting(setting))) }
     }
 }

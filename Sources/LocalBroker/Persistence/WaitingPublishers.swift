@@ -52,7 +52,7 @@ extension Broker {
     }
 
     /// Records that a peer has asked for its next messages to skip the write delay. Must be called on the link loop.
-    package func noteWriteRequestOfPeer() { self.linkShard.journal.hasPeerWriteRequest = true }
+    package func noteWriteRequestOfPeer() { self.linkShard.pending.hasPeerWriteRequest = true }
 
     package func noteWaitingPublisherAtPeer(now: NIODeadline) {
         self.shared.waitingPublishers.report(isLocal: false, now: now)

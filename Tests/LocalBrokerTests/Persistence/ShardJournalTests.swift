@@ -33,16 +33,16 @@ struct ShardJournalTests {
                     self.released.append(position.sequence)
                 }
             }
-            self.shard.submitJournal()
+            self.shard.journal.submit()
         }
 
         func acknowledge(by name: String) throws {
             let session = try self.session(name)
             let packetID = session.state.queue.entry(0).packetID
             let message = session.state.queue.finishFirst(packetID)
-            self.shard.storeFinished(try #require(message), of: session)
-            self.shard.acknowledgeDelivered()
-            self.shard.submitJournal()
+            self.shard.journal.storeFinished(try #require(message), of: session)
+            self.shard.journal.acknowledgeDelivered()
+            self.shard.journal.submit()
         }
     }
 
@@ -78,7 +78,7 @@ struct ShardJournalTests {
             }
             // An unconfirmed write from the setup would delay the link acknowledgements.
             await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-                peer.broker.linkLoop.execute { peer.broker.linkShard.whenStored { continuation.resume() } }
+                peer.broker.linkLoop.execute { peer.broker.linkShard.journal.whenStored { continuation.resume() } }
             }
             try await broker.broker.linkLoop.submit {
                 let driver = Driver(peer)
@@ -86,7 +86,7 @@ struct ShardJournalTests {
                 fast.roundTrip.beginSample(of: 1, now: .distantPast)
                 fast.roundTrip.endSample(now: .distantPast)
                 // Changes from a tick that is still running must not affect the test.
-                driver.shard.submitJournal()
+                driver.shard.journal.submit()
                 try body(driver)
             }.get()
             if let expected {

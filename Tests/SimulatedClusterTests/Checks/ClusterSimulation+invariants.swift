@@ -2,6 +2,7 @@ import NIOCore
 
 @testable import Cluster
 @testable import DunlinClusterCore
+@testable import LocalBroker
 
 #if canImport(Glibc)
 import Glibc
@@ -10,20 +11,57 @@ import Darwin
 #endif
 
 extension ClusterSimulation {
-    /// Checks the cores of a node or promoted replica after every event on its link loop, which owns them.
-    func checkInvariants(of links: ClusterService.Links, on loop: VirtualLoop) {
+    /// Checks the sessions and cores of a node or promoted replica after every event on the loop that owns them.
+    func checkInvariants(of links: ClusterService.Links, _ broker: Broker) {
         let checker = InvariantChecker()
         let tracker = MessageTracker()
         // The long runs of a pair are only sampled.
         let interval = self.pair == nil ? 1 : 16
-        var events = 0
-        loop.afterEvent = { [unowned self, weak links] in
-            if let links { tracker?.update(links, in: self) }
-            events += 1
-            guard events.isMultiple(of: interval) else { return }
-            guard let links, let violation = checker.violation(in: links) else { return }
-            self.reportViolation("\(links.hub.configuration.name) violates an invariant: \(violation)")
+        for (index, bound) in broker.shards.enumerated() {
+            let sessions = SessionChecker()
+            var events = 0
+            (bound.eventLoop as? VirtualLoop)?.afterEvent = { [unowned self, weak links, weak broker] in
+                guard let links, let shard = broker?.shards[index].value else { return }
+                if index == Shard.linkShard { tracker?.update(links, in: self) }
+                events += 1
+                guard events.isMultiple(of: interval) else { return }
+                let cores = index == Shard.linkShard ? checker.violation(in: links) : nil
+                guard let violation = cores ?? sessions.violation(in: shard) else { return }
+                self.reportViolation("\(links.hub.configuration.name) violates an invariant: \(violation)")
+            }
         }
+    }
+}
+
+private final class SessionChecker {
+    /// For each slot, a summary of the queue that was last scanned. Scanning takes too long to repeat it unchanged.
+    private var scanned: [Int] = []
+
+    func violation(in shard: Shard) -> String? {
+        let slots = shard.sessions.slots
+        while self.scanned.count < slots.count { self.scanned.append(0) }
+        var slot = 0
+        while slot < slots.count {
+            defer { slot += 1 }
+            guard let session = slots[slot] else { continue }
+            let summary = session.state.queue.summary()
+            let hasChanged = exchange(&self.scanned[slot], with: summary) != summary
+            if let violation = session.violatedInvariant ?? (hasChanged ? session.state.queue.violatedInvariant : nil) {
+                return "\(violation) (\(session.clientID.text), \(session.lifecycle))"
+            }
+        }
+        return nil
+    }
+}
+
+extension SessionQueue {
+    /// Without `mutating`, each call would copy the queue.
+    fileprivate mutating func summary() -> Int {
+        var sum = self.entries.count &* 31 &+ self.inFlight
+        sum = (sum &* 31 &+ self.resendIndex) &* 31 &+ self.unfinishedInFlight
+        sum = (sum &* 31 &+ self.dropped) &* 31 &+ self.tail.count
+        sum = (sum &* 31 &+ self.heldBytes) &* 31 &+ self.unsentRetransmissions
+        return sum &* 31 &+ Int(truncatingIfNeeded: self.records.end &+ self.lastMessage)
     }
 }
 

@@ -197,7 +197,7 @@ extension ClusterSimulation {
         Task(executorPreference: process.executor) {
             for value in try await disk.read(.settings, after: nil, limit: 1_000) {
                 guard case .setting(let name) = value.key,
-                    [ProvisionalSession.settingPrefix, StoredReleases.settingPrefix].contains(where: name.hasPrefix)
+                    [SessionMark.prefix, StoredReleases.settingPrefix].contains(where: name.hasPrefix)
                 else {
                     continue
                 }

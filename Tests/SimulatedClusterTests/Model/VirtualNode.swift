@@ -265,7 +265,7 @@ final class VirtualNode: @unchecked Sendable {
             linkAddress: transport.address,
             replicaTags: replicas.tags
         )
-        self.simulation.checkInvariants(of: links.value, on: loop)
+        self.simulation.checkInvariants(of: links.value, broker)
         _ = links.value.hub.listen(host: "", port: 0)
         let listener = try ListenerContext(.init(host: "127.0.0.1", port: 1883), of: broker.shared.configuration)
         let address = try self.clientAddress
@@ -472,7 +472,7 @@ private struct VirtualPromotedReplicaMaker: PromotedReplicaFactory, @unchecked S
             transport: self.node.promotedReplicaTransport(loop),
             generator: SplitMix64(seed: replica.header.epoch)
         )
-        self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
+        self.node.simulation.checkInvariants(of: cluster.state.value, broker)
         return PromotedReplica(replica, broker: broker, cluster: cluster, isPrimaryDead: willsHeldSeconds == 0)
     }
 }

@@ -25,7 +25,7 @@ extension Broker {
         let respond: @Sendable (Bool) -> Void = self.returningToLinkLoop(done)
         self.withTarget(of: claim) { shard, session in
             let isAbandoned: Bool = requiresClient && claim.connection?.value.isOpen == false
-            guard let session, session.acceptsPages, session.sink == nil, !isAbandoned,
+            guard let session, session.acceptsPages, session.occasional.sink == nil, !isAbandoned,
                 let decoded = QueueHead.decode(
                     head,
                     for: claim.target,
@@ -34,8 +34,8 @@ extension Broker {
                 )
             else { return respond(false) }
             // The journal submits nothing while it waits for an arriving session.
-            shard.onArrivalStored(session)
-            session.sink = PageSink(decoded, for: session, claim: claim, shard: shard)
+            shard.journal.onArrivalStored(session)
+            session.occasional.sink = PageSink(decoded, for: session, claim: claim, shard: shard)
             respond(true)
         }
     }
@@ -51,7 +51,7 @@ extension Broker {
     ) {
         let respond: @Sendable (UInt64?) -> Void = self.returningToLinkLoop(done)
         self.withTarget(of: claim) { _, session in
-            guard let sink = session?.sink else { return respond(nil) }
+            guard let sink = session?.occasional.sink else { return respond(nil) }
             sink.add(page, through: through, shift: shift, done: respond)
         }
     }
@@ -60,7 +60,7 @@ extension Broker {
     /// pages were for a new session and the source has already deleted some of their messages. In that case `finish`
     /// keeps the pages as an offline session and refuses the client.
     package func dropPages(_ claim: SessionClaim) {
-        self.withTarget(of: claim) { _, session in session?.sink?.drop() }
+        self.withTarget(of: claim) { _, session in session?.occasional.sink?.drop() }
     }
 
     /// Calls `body` on the claiming shard. The session is nil if it has ended.

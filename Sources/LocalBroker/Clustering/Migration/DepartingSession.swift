@@ -40,7 +40,7 @@ package final class DepartingSession {
         self.shard.delivery.afterFanOuts {
             self.cutover.isCaptured = true
             if let pages = self.pages { return self.captureRemainder(of: pages, done) }
-            self.shard.readCompleteTail(of: self.session) {
+            self.shard.tails.readAll(of: self.session) {
                 self.shard.whenReceiptsAreSafe(of: self.session) {
                     // The migration may have been rolled back in the meantime.
                     guard self.session.cutover === self.cutover else { return }
@@ -111,7 +111,7 @@ package final class DepartingSession {
     /// Rolls the migration back, because the destination has failed or declined the session. The session stays here
     /// with all messages that arrived for it in the meantime.
     package func takeBack() {
-        self.session.onWanted = nil
+        self.session.occasional.onWanted = nil
         self.pages?.cancel()
         self.shard.migration.takeBack(self.session, self.cutover)
     }
@@ -175,21 +175,21 @@ extension DepartingSession {
                 if self.session.cutover === self.cutover { body() }
             }
         }
-        guard !self.session.heldShardTransfers.contains(where: { $0.isForLocalClient }) else { return notify() }
-        self.session.onWanted = notify
+        guard !self.session.occasional.heldShardTransfers.contains(where: { $0.isForLocalClient }) else {
+            return notify()
+        }
+        self.session.occasional.onWanted = notify
     }
 
     private func captureRemainder(of pages: PageSource, _ done: @escaping (ByteBuffer) -> Void) {
         guard self.session.cutover === self.cutover else { return }
-        self.session.onWanted = nil
+        self.session.occasional.onWanted = nil
         pages.readRemainder { messages in
             self.shard.whenReceiptsAreSafe(of: self.session) {
                 guard self.session.cutover === self.cutover else { return }
                 let state: SessionState = self.session.state.replacingMessages(with: messages)
                 var image: ByteBuffer = ByteBuffer(integer: SessionImage.afterPages)
-                image.writeImmutableBuffer(
-                    SessionImage.encode(state, nowMilliseconds: self.shard.nowMilliseconds)
-                )
+                image.writeImmutableBuffer(SessionImage.encode(state, nowMilliseconds: self.shard.nowMilliseconds))
                 done(image)
             }
         }

@@ -3,7 +3,7 @@ import Protocol
 
 /// Receives the pages of a claimed session's queue, and reports in order when each is stored and replicated.
 ///
-/// Owned by the event loop of the claiming shard. `Session.sink` holds the sink until the transfer is dropped or the
+/// Owned by the event loop of the claiming shard. `Session.occasional.sink` holds the sink until the transfer is dropped or the
 /// claim has its reply.
 final class PageSink {
     private enum Target {
@@ -33,7 +33,7 @@ final class PageSink {
     init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
         let hasStorage: Bool = shard.shared.storage != nil
         let mayRelease: Bool
-        if claim.isNew || shard.reconciler.mayReplaceQueue(of: session, with: head.state) {
+        if claim.isNew || MergePreparation(shard: shard).mayReplaceQueue(of: session, with: head.state) {
             self.target = .staged(StagedQueue(head, for: session, claim: claim, shard: shard))
             mayRelease = claim.isNew && hasStorage && head.state.expirySeconds > 0
         } else {
@@ -89,7 +89,7 @@ final class PageSink {
             queue.discard()
         case .merged(let merge): merge.cancel()
         }
-        self.session.sink = nil
+        self.session.occasional.sink = nil
     }
 
     /// Combines the pages with the reply to the claim, whose first state has the remainder of the queue.
@@ -98,12 +98,12 @@ final class PageSink {
     func finish(_ reply: ClaimReply, _ body: @escaping (ClaimReply, NumberRuns) -> Void) {
         var reply: ClaimReply = reply
         if reply.states.isEmpty { self.drop() }
-        guard self.session.sink === self else { return body(reply, NumberRuns()) }
+        guard self.session.occasional.sink === self else { return body(reply, NumberRuns()) }
         switch self.target {
         case .staged(let queue):
             // Read the whole tail first, because a provisional session's queue can be replaced only in memory. A new
             // session has no tail to read.
-            self.shard.readCompleteTail(of: self.session) {
+            self.shard.tails.readAll(of: self.session) {
                 if self.isDropped {
                     reply.states.insert(queue.keep(), at: 0)
                     if reply.refusal == nil { reply.refusal = .serverUnavailable }
@@ -112,16 +112,16 @@ final class PageSink {
                 }
                 // Nothing may be acknowledged for the session until its row is written too. Holding the journal also
                 // puts the deletion of the staged will in one submission with the will that replaces it.
-                if self.shard.shared.storage != nil { self.shard.journal.arriving.insert(self.session.slot) }
-                self.session.sink = nil
+                if self.shard.shared.storage != nil { self.shard.pending.arriving.insert(self.session.slot) }
+                self.session.occasional.sink = nil
                 body(reply, queue.identities ?? NumberRuns())
             }
         case .merged(let merge):
             let remainder: SessionQueue = exchange(&reply.states[0].queue, with: SessionQueue())
             merge.add(remainder, isLast: true) { _ in
                 body(reply, reply.states.count > 1 ? merge.known : NumberRuns())
-                self.session.sink = nil
-                if self.session.state.carriedIdentifiers.count > 0 { self.session.connection?.pump() }
+                self.session.occasional.sink = nil
+                if self.session.state.occasional.carriedIdentifiers.count > 0 { self.session.connection?.pump() }
             }
         }
     }
@@ -129,7 +129,7 @@ final class PageSink {
     /// - Parameter count: how many pages have been appended.
     private func onAppended(count: Int, through: UInt64) {
         guard self.shard.shared.storage != nil else { return self.respond(count: count) }
-        self.shard.whenStored { self.respond(count: count) }
+        self.shard.journal.whenStored { self.respond(count: count) }
         guard let syncBytes = self.syncBytes, self.bytes - self.syncedBytes > syncBytes else { return }
         self.syncedBytes = self.bytes
         if case .staged(let queue) = self.target { queue.storeAsSession() }
@@ -153,7 +153,7 @@ extension PageSink: Sendable {}
 extension Session {
     /// Whether the session awaits the reply to a claim, and no request to discard the session is waiting.
     var acceptsPages: Bool {
-        let isClaiming: Bool = self.phase == .arriving || self.phase == .present && self.isMerging
-        return isClaiming && !self.heldShardTransfers.contains { $0.discards }
+        let isClaiming: Bool = self.phase == .arriving || self.phase == .present && self.lifecycle.isMerging
+        return isClaiming && !self.occasional.heldShardTransfers.contains { $0.discards }
     }
 }

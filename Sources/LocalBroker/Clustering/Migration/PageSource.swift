@@ -41,7 +41,7 @@ final class PageSource {
         self.session = session
         self.cutover = cutover
         self.releases = releases && session.state.expirySeconds > 0
-        if self.releases { session.state.queue.moveToTail(memory: 0) } else { shard.shrinkQueue(of: session) }
+        if self.releases { session.state.queue.moveToTail(memory: 0) } else { shard.tails.shrinkQueue(of: session) }
     }
 
     private var isActive: Bool { self.session.cutover === self.cutover && !self.cutover.hasLeft }
@@ -84,13 +84,13 @@ final class PageSource {
         guard self.isActive, let first = self.unreleased.first, first.message <= number else { return }
         if let provisional = self.session.state.provisional, provisional.inherited.count > 0 {
             self.session.state.provisional = provisional.inheriting(SessionQueue())
-            self.shard.reconciler.storeMark(of: self.session)
+            self.shard.provisional.storeMark(of: self.session)
         }
         self.session.state.queue.hasGaps = true
         while let delivery = self.unreleased.first, delivery.message <= number {
             self.unreleased.removeFirst()
             self.session.state.queue.removeFromTail(delivery)
-            self.shard.store(.delete(.delivery(session: delivery.session, message: delivery.message)))
+            self.shard.journal.store(.delete(.delivery(session: delivery.session, message: delivery.message)))
         }
     }
 
@@ -109,7 +109,7 @@ final class PageSource {
         let expected: Int = bytes / (tail.bytes / tail.count + SessionQueue.entryBytes) + 1
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let source: NIOLoopBound<PageSource> = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
-        self.shard.read(
+        self.shard.journal.read(
             TailRead(
                 session: self.session.state.storedNumber,
                 after: max(self.cursor, tail.after),

@@ -79,7 +79,9 @@ package final class ResidualQueue {
     package func confirm(_ chunk: Int) {
         guard let removed = self.chunks.removeValue(forKey: chunk) else { return }
         let session: UInt64 = self.provisional?.state.storedNumber ?? 0
-        for number in removed.storedNumbers { self.shard.store(.delete(.delivery(session: session, message: number))) }
+        for number in removed.storedNumbers {
+            self.shard.journal.store(.delete(.delivery(session: session, message: number)))
+        }
         self.endIfEmpty()
     }
 
@@ -110,7 +112,9 @@ package final class ResidualQueue {
         let number: UInt64 = self.shard.delivery.storedNumber(of: message, for: copy)
         copy.state.queue.setNumber(number, of: &entry)
         self.residualNumbers.append(number)
-        self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: self.shard.delivery.storedRecord(of: message)))
+        self.shard.journal.store(
+            .enqueue(Stored.Delivery(entry, copy), record: self.shard.delivery.storedRecord(of: message))
+        )
     }
 
     func onRoutesRemoved() {
@@ -136,7 +140,7 @@ package final class ResidualQueue {
             self.chunks[number]?.storedNumbers = []
         }
         for number in numbers.sorted() {
-            self.shard.store(.delete(.delivery(session: copy.state.storedNumber, message: number)))
+            self.shard.journal.store(.delete(.delivery(session: copy.state.storedNumber, message: number)))
         }
         self.shard.forgetStored(copy, hasEnded: false)
     }
@@ -145,7 +149,7 @@ package final class ResidualQueue {
         guard !self.hasRoutes, self.chunks.isEmpty else { return }
         guard self.isStored, let copy = self.provisional.take() else { return self.onEnded(self) }
         self.shard.forgetStored(copy, hasEnded: false)
-        self.shard.whenStored { [weak self] in
+        self.shard.journal.whenStored { [weak self] in
             if let self { self.onEnded(self) }
         }
     }
@@ -166,7 +170,7 @@ package final class ResidualQueue {
             clientID: session.clientID,
             slot: .max,
             location: session.location,
-            phase: .departing
+            SessionLifecycle(.departing)
         )
         copy.state.userName = session.state.userName
         copy.state.expirySeconds = session.state.expirySeconds

@@ -72,12 +72,14 @@ enum SessionImage {
             buffer.writeShort(filter)
         }
         self.encode(state.queue, into: &buffer)
-        self.encode(state.offlineDeadlines, nowMilliseconds, into: &buffer)
+        self.encode(state.occasional.offlineDeadlines, nowMilliseconds, into: &buffer)
         self.encode(state.failedPrimary, into: &buffer)
         // Writing an identifier twice marks it as carried (`carriedIdentifiers`).
-        let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
-        buffer.writePacketIDs(state.owedReleases.all + carried + carried)
-        buffer.writeInteger(state.mergeEpoch)
+        let carried: [UInt16] = state.occasional.carriedIdentifiers.all.filter {
+            !state.occasional.owedReleases.contains($0)
+        }
+        buffer.writePacketIDs(state.occasional.owedReleases.all + carried + carried)
+        buffer.writeInteger(state.occasional.mergeEpoch)
         buffer.writeInteger(state.hasLedger ? 1 : 0 as UInt8)
         state.ledger?.encode(into: &buffer)
         buffer.writeInteger(state.provisional == nil ? 0 : 1 as UInt8)
@@ -222,7 +224,7 @@ enum SessionImage {
 
     private static func decodeReconciliation(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
         guard let mergeEpoch = bytes.readInteger(as: UInt64.self) else { return false }
-        state.mergeEpoch = mergeEpoch
+        state.occasional.mergeEpoch = mergeEpoch
         guard let hasLedger = bytes.readFlag() else { return false }
         if hasLedger { state.ledger = SessionLedger.decode(&bytes) }
         guard hasLedger == state.hasLedger, let isProvisional = bytes.readFlag() else { return false }
@@ -238,9 +240,9 @@ enum SessionImage {
 
     private static func decodeReleases(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
         bytes.readPacketIDs { packetID in
-            guard !state.owedReleases.insert(packetID) else { return }
-            _ = state.owedReleases.remove(packetID)
-            _ = state.carriedIdentifiers.insert(packetID)
+            guard !state.occasional.owedReleases.insert(packetID) else { return }
+            _ = state.occasional.owedReleases.remove(packetID)
+            _ = state.occasional.carriedIdentifiers.insert(packetID)
         }
     }
 
@@ -288,7 +290,7 @@ enum SessionImage {
             guard will != nil else { return false }
             dueIn = min(due, UInt64(UInt32.max) * 1_000)
         }
-        state.offlineDeadlines = OfflineDeadlines(endsAt: endsAt, will: will, willDueAt: now + dueIn)
+        state.occasional.offlineDeadlines = OfflineDeadlines(endsAt: endsAt, will: will, willDueAt: now + dueIn)
         return true
     }
 

@@ -15,7 +15,7 @@ import Synchronization
 /// reason                               creates the claim   applies the reply   phase while the claim is open
 /// a client connects                    claimElsewhere      onClaimed           arriving: CONNACK waits
 /// a node offers an offline session     adopt               onAdopted           arriving: there is no client
-/// a peer has an older duplicate        mergeDecision       onMerged            present, with `isMerging` set
+/// a peer has an older duplicate        mergeDecision       onMerged            present, and merging
 /// ```
 ///
 /// Each reply is applied in the same steps:
@@ -25,7 +25,7 @@ import Synchronization
 /// 2. If the local session is new, it adopts the first state. Every other state is merged into it (`QueueMerge`).
 /// 3. The result is stored, and only then is `ClaimReply.onTaken` called. The source keeps its session until that call,
 ///    so a failure in between leaves two copies, which are merged later.
-/// 4. Requests for the session that arrived in the meantime (`Session.heldShardTransfers`) are resumed in order.
+/// 4. Requests for the session that arrived in the meantime (`Session.occasional.heldShardTransfers`) are resumed in order.
 ///
 /// If no state arrives, a connecting client keeps its local session or gets a new one, and the empty session of an
 /// adoption is removed. If the reply has a refusal, the client is disconnected, and any session that was found stays
@@ -88,7 +88,7 @@ extension SessionMigration {
         // The journal submits no writes while an arriving session has queued messages that it has not stored. A claim
         // for a paged queue needs such writes, and could wait for ever. A session that is already stored has added
         // those messages to the journal, so submissions can resume now.
-        if session.state.storedNumber != 0 { self.shard.onArrivalStored(session) }
+        if session.state.storedNumber != 0 { self.shard.journal.onArrivalStored(session) }
         claims.claim(
             SessionClaim(
                 clientID: session.clientID.text,
@@ -113,8 +113,8 @@ extension SessionMigration {
     /// Calls `body` with the reply, including any pages that preceded it, and the deliveries in the session's tail.
     private func prepare(_ reply: ClaimReply, for session: Session, _ body: @escaping (ClaimReply, NumberRuns) -> Void)
     {
-        if let sink = session.sink { return sink.finish(reply, body) }
-        self.shard.reconciler.readTail(of: session, for: reply) { body(reply, $0) }
+        if let sink = session.occasional.sink { return sink.finish(reply, body) }
+        MergePreparation(shard: self.shard).readTail(of: session, for: reply) { body(reply, $0) }
     }
 
     /// Applies the reply to the claim of a connecting client, and continues its CONNECT.
@@ -133,14 +133,13 @@ extension SessionMigration {
                 self.adopt(state, into: session)
             } else {
                 var state: SessionState = state
-                self.shard.reconciler.prefer(&state, over: session)
+                MergePreparation(shard: self.shard).prefer(&state, over: session)
                 self.merge(state, into: session, tail: tail)
             }
-            session.isUnstored = true
+            session.lifecycle.onStateReceived()
         }
         if !reply.states.isEmpty {
-            session.wasSubscribed = true
-            self.shard.noteEarly(session)
+            self.shard.journal.noteEarly(session)
             self.shard.reconciler.histories.onArrived(session)
         }
         if !isFound { self.shard.limitSessions(connection, &request) }
@@ -169,7 +168,7 @@ extension SessionMigration {
         else {
             return nil
         }
-        let session: Session = self.shard.makeSession(clientID, location: location, phase: .arriving)
+        let session: Session = self.shard.makeSession(clientID, location: location, SessionLifecycle(.arriving))
         let bound: NIOLoopBound<Session> = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
         return SessionClaim(
             clientID: offered.clientID,
@@ -195,24 +194,23 @@ extension SessionMigration {
         }
         guard !reply.states.isEmpty else {
             // Another node has claimed the session first, so the empty one is removed.
-            session.phase = .departing
+            session.lifecycle.depart()
             self.shard.shared.directory.release(session.clientID, location: session.location)
             return self.shard.retire(session, []) { self.shard.forget($0) }
         }
         session.state.userName = userName
         session.state.epoch = epoch
-        session.isUnstored = true
-        session.wasSubscribed = true
-        self.shard.noteEarly(session)
-        session.phase = .present
+        session.lifecycle.onStateReceived()
+        self.shard.journal.noteEarly(session)
+        session.lifecycle.settle()
         self.shard.shared.directory.settle(session.clientID, location: session.location)
         self.keepOffline(session)
         self.shard.storeEarly(session)
-        self.shard.shrinkQueue(of: session)
-        self.shard.evictQueue(of: session)
-        self.shard.onArrivalStored(session)
-        self.shard.whenStored(session, reply.onTaken)
-        self.shard.reconciler.review(session)
+        self.shard.tails.shrinkQueue(of: session)
+        self.shard.tails.evictQueue(of: session)
+        self.shard.journal.onArrivalStored(session)
+        self.shard.journal.whenStored(session, reply.onTaken)
+        self.shard.provisional.review(session)
         self.shard.resume(heldShardTransfersOf: session)
     }
 
@@ -226,8 +224,8 @@ extension SessionMigration {
         otherEpoch: UInt64,
         isNewer: (_ epoch: UInt64) -> Bool
     ) -> MergeDecision {
-        guard let session = self.shard.sessions[clientID], session.location == location, session.phase == .present,
-            !session.isMerging, session.jobsInTransit == nil
+        guard let session = self.shard.sessions[clientID], session.location == location, session.lifecycle.isSettled,
+            session.jobsInTransit == nil
         else { return .later }
         if session.connection?.isOpen == true, LoadedEpoch.isEstimate(otherEpoch), otherEpoch >= session.state.epoch {
             session.state.epoch = otherEpoch + 1
@@ -237,7 +235,7 @@ extension SessionMigration {
             return .older(HeldSession(clientID: clientID.text, epoch: session.state.epoch))
         }
         self.shard.beginTick()
-        session.isMerging = true
+        session.lifecycle.beginMerge()
         let bound: NIOLoopBound<Session> = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
         let claim: SessionClaim = SessionClaim(
             clientID: clientID.text,
@@ -259,41 +257,40 @@ extension SessionMigration {
 
     /// Completes the claim for another node's older session, whether or not one arrived.
     private func onMerged(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
-        let redirections = session.heldRedirections.take()
+        let redirections = session.occasional.heldRedirections.take()
         guard session.phase == .present, self.shard.sessions.contains(session) else {
             // The local session ended during the claim. The older copy is discarded with it, and the routes that
             // already lead to this slot are removed.
             let from: SubscriberID = session.subscriberID
-            session.wasSubscribed = true
+            session.lifecycle.onRouted()
             let filters: [FilterKey] = reply.states.flatMap(\.subscriptions.keys)
             reply.onTaken()
             return self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
-                session.isMerging = false
+                session.lifecycle.endMerge()
                 self.shard.forget(session)
             }
         }
-        session.isMerging = false
+        session.lifecycle.endMerge()
         for state in reply.states {
             self.merge(state, into: session, tail: tail)
-            session.isUnstored = true
+            session.lifecycle.onStateReceived()
             // A provisional or restored session may lack the will, so it takes the will of the other copy. If any other
             // kind of session has no will, the will has already been published or withdrawn.
             guard session.state.provisional != nil || session.mayLackWill, session.delayedWill == nil,
-                let deadlines: OfflineDeadlines = state.offlineDeadlines
+                let deadlines: OfflineDeadlines = state.occasional.offlineDeadlines
             else { continue }
             self.restoreWill(of: deadlines, in: session)
             self.shard.scheduleTimer(of: session)
         }
         if !reply.states.isEmpty {
-            session.hasMergedCopy = true
-            session.wasSubscribed = true
+            session.lifecycle.onCopyMerged()
             // The routes of the merged shared subscriptions are marked offline, whether or not the client is connected.
             session.state.isOfflineInGroups = true
             self.shard.setOfflineInGroups(session, session.connection == nil)
             self.shard.storeEarly(session)
             if session.connection == nil {
-                self.shard.shrinkQueue(of: session)
-                self.shard.evictQueue(of: session)
+                self.shard.tails.shrinkQueue(of: session)
+                self.shard.tails.evictQueue(of: session)
             }
             // The other copy may date from a time when the client had more permissions.
             if session.connection == nil { session.readable = .unknown }
@@ -303,7 +300,7 @@ extension SessionMigration {
         }
         redirections?.deliver(to: session, on: self.shard)
         if session.connection == nil, !session.state.shares.isEmpty { self.shard.jobs.review(session) }
-        self.shard.whenStored(session, reply.onTaken)
+        self.shard.journal.whenStored(session, reply.onTaken)
         self.shard.resume(heldShardTransfersOf: session)
     }
 
@@ -326,16 +323,16 @@ extension SessionMigration {
         // The client may have received newer messages from the other copy, so superseded wills in this queue must not
         // follow them. No client has read from a provisional copy, or from one that arrived without its state.
         if state.provisional == nil, state.expirySeconds > 0 {
-            session.state.mergeEpoch = self.shard.shared.makeEpoch()
+            session.state.occasional.mergeEpoch = self.shard.shared.makeEpoch()
         }
         session.mayBeReplaying = true
         session.connection?.sendOwedReleases()
         if session.state.queue.tail.count > 0 {
             // The merged messages must follow the tail, which is only in storage.
-            self.shard.appendEarly(messages, to: session)
+            self.shard.tails.appendEarly(messages, to: session)
         } else {
             session.state.queue.appendWaiting(of: messages)
         }
-        session.connection?.restoreWillGate(of: session)
+        session.connection?.wills.restoreGate(of: session)
     }
 }

@@ -19,7 +19,7 @@ extension SessionMigration {
         let session: Session = self.shard.makeTransient(clientID)
         let cutover: MigrationCutover = MigrationCutover(.arriving)
         session.cutover = cutover
-        session.wasSubscribed = true
+        session.lifecycle.onRouted()
         let operations: [RouteOperation] = session.state.addMigrated(
             subscriptions,
             as: session.subscriberID,
@@ -43,7 +43,7 @@ extension SessionMigration {
 
     /// Discards an arriving session whose migration has been cancelled.
     func abandon(_ session: Session) {
-        session.phase = .departing
+        session.lifecycle.depart()
         let from: SubscriberID = session.subscriberID
         self.shard.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) {
             session in
@@ -67,7 +67,7 @@ extension SessionMigration {
             return self.respond(claim, reply, group: nil)
         }
         if reply.states.isEmpty, claim.connection == nil, !claim.isNew { self.holdRedirections(at: claim.target) }
-        session.phase = .departing
+        session.lifecycle.depart()
         let from: SubscriberID = session.subscriberID
         if arrived.first?.isComplete == false { session.lacksEarlier(self.shard.shared) }
         // A session that arrived earlier for this claim may have brought the same subscription.
@@ -93,13 +93,13 @@ extension SessionMigration {
                 }
             }
             self.shard.forget(session)
-            let group: StorageGroup? = self.shard.leaveArrived(session, to: Int(claim.target.shard))
+            let group: StorageGroup? = self.shard.journal.leaveArrived(session, to: Int(claim.target.shard))
             let remaining: ArraySlice<ArrivingSession> = arrived.dropFirst()
             if remaining.isEmpty {
                 self.respond(claim, reply, group: group)
             } else {
                 // Several nodes had a session for the client, as after a network partition.
-                if let group { self.shard.join(group) }
+                if let group { self.shard.journal.join(group) }
                 self.finish(claim, remaining, reply)
             }
         }
@@ -109,8 +109,8 @@ extension SessionMigration {
     /// receiving them.
     private func holdRedirections(at target: SubscriberID) {
         let hold: @Sendable (Shard) -> Void = { shard in
-            guard let session = shard.sessions[slot: target.slot], session.isMerging else { return }
-            session.heldRedirections = HeldRedirections(shared: shard.shared)
+            guard let session = shard.sessions[slot: target.slot], session.lifecycle.isMerging else { return }
+            session.occasional.heldRedirections = HeldRedirections(shared: shard.shared)
         }
         guard Int(target.shard) != self.shard.index else { return hold(self.shard) }
         self.shard.shared.mailboxes[Int(target.shard)].post(.command(hold))
@@ -121,7 +121,7 @@ extension SessionMigration {
         guard target != self.shard.index else { return claim.reply(self.shard, reply) }
         self.shard.shared.mailboxes[target].post(
             .command { shard in
-                if let group { shard.join(group) }
+                if let group { shard.journal.join(group) }
                 claim.reply(shard, reply)
             }
         )
@@ -144,7 +144,7 @@ extension SessionMigration {
             session.clientID == clientID
         else { return nil }
         self.shard.beginTick()
-        let holdsJournal: Bool = self.shard.journal.arriving.contains(session.slot)
+        let holdsJournal: Bool = self.shard.pending.arriving.contains(session.slot)
         // The publisher is on another node, so backpressure does not apply here.
         var context = PublishContext()
         residual.forEachWaiting { entry, record in
@@ -176,7 +176,7 @@ extension SessionMigration {
         }
         // A session that was found by its client ID may be waiting for pages. Let the journal resume its writes, so
         // that those pages can be stored.
-        if place == nil, !holdsJournal { self.shard.onArrivalStored(session) }
+        if place == nil, !holdsJournal { self.shard.journal.onArrivalStored(session) }
         self.shard.flushes.flushOverdue()
         return session
     }
@@ -187,7 +187,7 @@ extension SessionMigration {
     /// continue on the source node, which would publish the message twice.
     func awaitReplica(of session: Session) {
         guard session.state.storedNumber != 0, self.shard.shared.storage?.hasReplicas == true else { return }
-        session.replicaAwaitedUntil = self.shard.now + Self.replicaTimeout
-        self.shard.whenStored { session.replicaAwaitedUntil = .distantPast }
+        session.occasional.replicaAwaitedUntil = self.shard.now + Self.replicaTimeout
+        self.shard.journal.whenStored { session.occasional.replicaAwaitedUntil = .distantPast }
     }
 }

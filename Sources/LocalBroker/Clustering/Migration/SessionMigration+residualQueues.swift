@@ -9,7 +9,7 @@ extension SessionMigration {
     /// is harmless: the source sends them again, and the session's ledger removes the duplicates.
     func confirmResidual(in session: Session, until deadline: NIODeadline? = nil, _ done: @escaping (Bool) -> Void) {
         if session.state.storedNumber != 0 || session.cutover?.residualQueue?.isStored == true {
-            return self.shard.whenStored { done(true) }
+            return self.shard.journal.whenStored { done(true) }
         }
         guard session.phase == .arriving else { return done(session.phase != .departing) }
         let end: NIODeadline = deadline ?? self.shard.eventLoop.now + Self.arrivalTimeout
@@ -37,15 +37,15 @@ extension SessionMigration {
                 _ = messages.add(migrated: record, copy)
             }
             self.shard.reconciler.histories.startLedger(of: session)
-            self.shard.appendAndStore(messages, to: session)
-            self.shard.shrinkQueue(of: session)
+            self.shard.tails.appendAndStore(messages, to: session)
+            self.shard.tails.shrinkQueue(of: session)
         }
         let number: UInt64 = residualQueue.state.storedNumber
         for message in residualQueue.state.queue.storedMessages {
-            self.shard.store(.delete(.delivery(session: number, message: message)))
+            self.shard.journal.store(.delete(.delivery(session: number, message: message)))
         }
-        self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: number))))
-        self.shard.store(.delete(.setting(StoredIdentifiers.name(session: number))))
-        self.shard.store(residualQueue.state.queue.endOfSession(number))
+        self.shard.journal.store(.delete(.setting(SessionMark.name(session: number))))
+        self.shard.journal.store(.delete(.setting(StoredIdentifiers.name(session: number))))
+        self.shard.journal.store(residualQueue.state.queue.endOfSession(number))
     }
 }

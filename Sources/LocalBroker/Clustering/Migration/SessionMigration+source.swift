@@ -47,7 +47,7 @@ extension SessionMigration {
         case .otherUser: return done(.notAuthorized)
         case .taken(let taken, let from): (location, previous) = (taken, from)
         }
-        let session: Session = self.shard.makeSession(clientID, location: location, phase: .arriving)
+        let session: Session = self.shard.makeSession(clientID, location: location, SessionLifecycle(.arriving))
         let bound = NIOLoopBound((session: session, done: done), eventLoop: self.shard.eventLoop)
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let shardTransfer: ShardTransferRequest = ShardTransferRequest(
@@ -72,17 +72,17 @@ extension SessionMigration {
     private func onFenced(_ session: Session, _ state: SessionState?, isTransfer: Bool, _ done: (FenceOutcome) -> Void)
     {
         guard let state else {
-            session.phase = .departing
+            session.lifecycle.depart()
             self.shard.shared.directory.release(session.clientID, location: session.location)
-            self.shard.onArrivalStored(session)
+            self.shard.journal.onArrivalStored(session)
             self.shard.retire(session, []) { self.shard.forget($0) }
             return done(.none)
         }
         self.adopt(state, into: session, keepsStoredWill: isTransfer)
         self.shard.setOfflineInGroups(session, true)
         self.shard.storeEarly(session)
-        self.shard.onArrivalStored(session)
-        session.phase = .departing
+        self.shard.journal.onArrivalStored(session)
+        session.lifecycle.depart()
         self.shard.reconciler.onDeparting(session)
         let cutover: MigrationCutover = MigrationCutover(.departing)
         session.cutover = cutover
@@ -113,7 +113,7 @@ extension SessionMigration {
             session.lacksEarlier(self.shard.shared)
             guard isResidual || share != 0 else { return }
             self.shard.statistics.droppedQueueFull += 1
-            return self.shard.noteDropped(of: session, .queueFull)
+            return self.shard.drops.noteDropped(of: session, .queueFull)
         }
         let queue = isResidual ? \MigrationCutover.residual : \MigrationCutover.copies
         cutover[keyPath: queue].append(
@@ -170,14 +170,14 @@ extension SessionMigration {
         self.shard.beginTick()
         cutover.residualQueue?.cancel()
         session.cutover = nil
-        session.phase = .present
+        session.lifecycle.takeBack()
         self.forgetStoredOutsideQueue(session, cutover)
         self.shard.reconciler.onTakenBack(session)
         // For each publishing node, `copies` has the newer messages, so `residual` comes first.
-        self.shard.appendEarly(cutover.earlyResidual, to: session)
-        self.shard.appendEarly(cutover.residual, to: session)
+        self.shard.tails.appendEarly(cutover.earlyResidual, to: session)
+        self.shard.tails.appendEarly(cutover.residual, to: session)
         let horizon: UInt64 = self.shard.wills.horizon(of: session, cutover)
-        self.shard.appendEarly(self.shard.wills.withoutSuperseded(cutover.copies, asOf: horizon), to: session)
+        self.shard.tails.appendEarly(self.shard.wills.withoutSuperseded(cutover.copies, asOf: horizon), to: session)
         self.keepOffline(session)
         self.shard.storeEarly(session)
         if let segment: UInt64 = cutover.shareSegment { OutboxStorage(on: self.shard).delete(segment) }
@@ -207,7 +207,7 @@ extension SessionMigration {
         var entry: SessionQueue.Entry = entry
         session.state.queue.setNumber(self.shard.delivery.storedNumber(of: message, for: session), of: &entry)
         cutover.storedOutsideQueue.insert(entry.message)
-        self.shard.store(
+        self.shard.journal.store(
             .enqueue(Stored.Delivery(entry, session), record: self.shard.delivery.storedRecord(of: message))
         )
     }
@@ -216,7 +216,7 @@ extension SessionMigration {
     /// join the session's queue.
     private func forgetStoredOutsideQueue(_ session: Session, _ cutover: MigrationCutover) {
         for message in exchange(&cutover.storedOutsideQueue, with: []).sorted() {
-            self.shard.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
+            self.shard.journal.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
         }
     }
 }

@@ -18,7 +18,7 @@ struct SessionMigration {
         let early: SessionQueue = session.state.queue
         let epoch: UInt64 = session.state.epoch
         session.state = state
-        if let record: WillStore.Record = state.offlineDeadlines?.storedWill {
+        if let record: WillStore.Record = state.occasional.offlineDeadlines?.storedWill {
             session.storedWill = record
             if !keepsStoredWill { self.shard.forgetWill(of: session) }
         }
@@ -26,9 +26,9 @@ struct SessionMigration {
         self.shard.noteBridgeTransfer(of: session, isPending: false)
         session.mayBeReplaying = true
         session.state.epoch = max(epoch, state.epoch)
-        session.wasSubscribed = session.wasSubscribed || !state.subscriptions.isEmpty
+        if !state.subscriptions.isEmpty { session.lifecycle.onRouted() }
         // Messages that were routed to this session are newer than all that were queued elsewhere.
-        self.shard.appendEarly(early, to: session)
+        self.shard.tails.appendEarly(early, to: session)
     }
 
     // MARK: Offline sessions
@@ -40,7 +40,7 @@ struct SessionMigration {
         return OfflineDeadlines(
             endsAt: self.end(of: session),
             will: will,
-            willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue),
+            willDueAt: session.timers.willDue == .distantFuture ? 0 : self.time(of: session.timers.willDue),
             storedWill: will == nil ? nil : exchange(&session.storedWill, with: WillStore.Record())
         )
     }
@@ -48,7 +48,7 @@ struct SessionMigration {
     /// A session that never expires gets a nominal end, as if the longest expiry interval were a real one. The
     /// destination derives from it how long the client has been offline.
     private func end(of session: Session) -> UInt64? {
-        guard session.endDue == .distantFuture else { return self.time(of: session.endDue) }
+        guard session.timers.endDue == .distantFuture else { return self.time(of: session.timers.endDue) }
         guard session.state.expirySeconds == .max, session.disconnectedAt != 0 else { return nil }
         let now: UInt64 = self.shard.nowMilliseconds
         let absence: UInt64 = self.shard.shared.abandoned.outages.elapsed(since: session.disconnectedAt, now: now)
@@ -65,15 +65,17 @@ struct SessionMigration {
     func restoreWill(of deadlines: OfflineDeadlines, in session: Session) {
         guard let will: StoredWill = deadlines.will else { return }
         session.delayedWill = will
-        session.willDue = self.shard.due(at: deadlines.willDueAt)
-        session.noteWillPostponement()
+        session.timers.publishWill(
+            at: self.shard.due(at: deadlines.willDueAt),
+            postponedSeconds: session.state.willPostponedSeconds
+        )
         self.shard.storeWill(will, of: session, dueAt: deadlines.willDueAt)
     }
 
     /// Keeps a session offline for its remaining lifetime, after a migration or a failed attempt at one.
     func keepOffline(_ session: Session) {
         if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
-        guard let deadlines = session.state.offlineDeadlines.take() else {
+        guard let deadlines = session.state.occasional.offlineDeadlines.take() else {
             return self.shard.onDisconnected(session, will: nil)
         }
         let postponedSeconds: UInt64 = session.state.postponedEndSeconds
@@ -83,7 +85,7 @@ struct SessionMigration {
             return self.shard.onDisconnected(session, will: nil)
         }
         session.connection = nil
-        session.disconnects += 1
+        session.timers.invalidate()
         let expires: Bool = session.state.expirySeconds != .max
         let expiry: UInt64 = (UInt64(session.state.expirySeconds) + (expires ? postponedSeconds : 0)) * 1_000
         let left: UInt64 =
@@ -96,9 +98,9 @@ struct SessionMigration {
         )
         self.shard.storeConfirmation(of: session)
         self.restoreWill(of: deadlines, in: session)
-        self.shard.shrinkQueue(of: session)
+        self.shard.tails.shrinkQueue(of: session)
         self.shard.setOfflineInGroups(session, true)
-        if expires, let endsAt = deadlines.endsAt { session.endDue = self.shard.due(at: endsAt) }
+        if expires, let endsAt = deadlines.endsAt { session.timers.end(at: self.shard.due(at: endsAt)) }
         self.shard.scheduleTimer(of: session)
     }
 }

@@ -22,7 +22,7 @@ final class StagedQueue {
             clientID: session.clientID,
             slot: .max,
             location: session.location,
-            phase: .arriving
+            SessionLifecycle(.arriving)
         )
         holder.state = head.state
         holder.state.userName = claim.userName.map { UserName($0) }
@@ -48,11 +48,11 @@ final class StagedQueue {
     func storeAsSession() {
         guard !self.hasSessionRow else { return }
         self.hasSessionRow = true
-        self.holder.isUnstored = true
+        self.holder.lifecycle.onStateReceived()
         self.shard.storeSession(self.holder, disconnectedAt: self.shard.nowMilliseconds)
         self.shard.storeEarly(self.holder)
         // Store the will here too, because a merge with the source's remainder discards the remainder's will.
-        guard let deadlines = self.head.state.offlineDeadlines, let will = deadlines.will else { return }
+        guard let deadlines = self.head.state.occasional.offlineDeadlines, let will = deadlines.will else { return }
         self.shard.storeWill(will, of: self.holder, dueAt: deadlines.willDueAt)
     }
 
@@ -60,7 +60,7 @@ final class StagedQueue {
     func complete(_ arrived: SessionState) -> SessionState {
         self.holder.state.queue.lastPacketID = arrived.queue.lastPacketID
         self.append(arrived.queue)
-        if self.hasSessionRow { self.shard.reconciler.deleteMark(of: self.holder) }
+        if self.hasSessionRow { self.shard.provisional.deleteMark(of: self.holder) }
         self.shard.forgetWill(of: self.holder)
         var state: SessionState = arrived
         state.queue = exchange(&self.holder.state.queue, with: SessionQueue())

@@ -59,13 +59,13 @@ package struct OutboxRouter {
     /// Calls `done` when this tick's messages are stored here or confirmed by the peers that they were routed to.
     package func whenStoredOrConfirmed(_ done: @escaping () -> Void) {
         let shard: Shard = self.shard
-        let storage: StoragePromise? = shard.shared.storage == nil ? nil : shard.awaitStorage()
-        let peers: PeerPromise = shard.awaitPeers()
-        shard.skipWriteDelay(atPeersToo: true)
+        let storage: StoragePromise? = shard.shared.storage == nil ? nil : shard.journal.awaitStorage()
+        let peers: PeerPromise = shard.confirmations.awaitPeers()
+        shard.journal.skipWriteDelay(atPeersToo: true)
         let check: () -> Void = {
             guard !peers.isOpen, storage?.outcome != .open else { return }
             // `whenStored` also waits for unrelated messages, which may need the space that `done` frees.
-            if peers.hasFailed || storage?.outcome == .failed { shard.whenStored(done) } else { done() }
+            if peers.hasFailed || storage?.outcome == .failed { shard.journal.whenStored(done) } else { done() }
         }
         storage?.afterwards.append(check)
         peers.afterwards.append { _ in check() }

@@ -35,15 +35,17 @@ package struct OutboxStorage {
         self.shard.shared.outboxPeers.set(peer, isStoring)
     }
 
-    package func whenStored(_ body: @escaping () -> Void) { self.shard.whenStored(body) }
+    package func whenStored(_ body: @escaping () -> Void) { self.shard.journal.whenStored(body) }
 
     /// Calls `body` after an attempt to store everything so far, even if it fails.
-    package func afterWrite(_ body: @escaping () -> Void) { self.shard.afterStorage(ifNeeded: true, body) }
+    package func afterWrite(_ body: @escaping () -> Void) { self.shard.journal.afterStorage(ifNeeded: true, body) }
 
     /// Stores or deletes a value that is not replicated.
     package func set(_ name: String, to value: String?) {
         let key: String = StoredOutbox.settingPrefix + name
-        self.shard.store(value.map { .put(.setting(Stored.Setting(name: key, value: $0))) } ?? .delete(.setting(key)))
+        self.shard.journal.store(
+            value.map { .put(.setting(Stored.Setting(name: key, value: $0))) } ?? .delete(.setting(key))
+        )
     }
 
     package func makeSegmentNumber() -> UInt64 { self.shard.shared.makeSessionNumber() }
@@ -57,7 +59,7 @@ package struct OutboxStorage {
             expirySeconds: .max,
             disconnectedAt: 1
         )
-        self.shard.store(.put(.session(header)))
+        self.shard.journal.store(.put(.session(header)))
     }
 
     package func append(_ records: ByteBuffer, to segment: UInt64) {
@@ -67,7 +69,7 @@ package struct OutboxStorage {
             MessageRecord.append(message, qos: message.qos, to: &record, keepsOrigin: true)
             let delivery = Stored.Delivery(
                 session: segment,
-                message: self.shard.nextMessage(behind: 0),
+                message: self.shard.journal.nextMessage(behind: 0),
                 qos: message.qos.rawValue,
                 packetID: 1,
                 isReceived: false,
@@ -76,11 +78,11 @@ package struct OutboxStorage {
                 identifier: 0,
                 size: UInt32(record.readableBytes)
             )
-            self.shard.store(.enqueue(delivery, record: [UInt8](buffer: record)))
+            self.shard.journal.store(.enqueue(delivery, record: [UInt8](buffer: record)))
         }
     }
 
-    package func delete(_ segment: UInt64) { self.shard.store(.endSession(segment, tailAfter: 0)) }
+    package func delete(_ segment: UInt64) { self.shard.journal.store(.endSession(segment, tailAfter: 0)) }
 
     /// Reads a segment of `count` records. Those that are missing or malformed are left out.
     package func read(_ segment: UInt64, count: Int, _ done: @escaping (ByteBuffer) -> Void) {
@@ -109,7 +111,7 @@ package struct OutboxStorage {
         }
         let bound = NIOLoopBound(onPage, eventLoop: self.shard.eventLoop)
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
-        self.shard.read(
+        self.shard.journal.read(
             TailRead(session: segment, after: after, countMax: count, bytesMax: .max, includesPostponed: true) { page in
                 mailbox.post(.command { _ in bound.value(page) })
             }

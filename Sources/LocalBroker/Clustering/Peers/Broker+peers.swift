@@ -45,7 +45,7 @@ extension Broker {
     /// Deletes the stored position of a peer that will not return.
     package func deletePosition(of peer: String) {
         guard self.shared.storage != nil else { return }
-        self.linkShard.storeInBackground(.delete(.setting(PeerPosition.settingPrefix + peer)))
+        self.linkShard.journal.storeInBackground(.delete(.setting(PeerPosition.settingPrefix + peer)))
     }
 
     /// Reports changes to the observer from now on. A broker without peers has no observer, and does not track changes.
@@ -223,7 +223,7 @@ extension Shard {
             self.confirmWhenRedirectionsFit(through: position, isExact: intake.isExact, stored)
             return (intake.count, false)
         }
-        if !intake.areStored { self.whenPeerMayForget(through: position, isExact: intake.isExact, stored) }
+        if !intake.areStored { self.journal.whenPeerMayForget(through: position, isExact: intake.isExact, stored) }
         return (intake.count, intake.areStored)
     }
 
@@ -231,7 +231,7 @@ extension Shard {
     private func confirmWhenRedirectionsFit(through position: PeerPosition, isExact: Bool, _ body: @escaping () -> Void)
     {
         guard self.shared.storage != nil else { return self.whenRedirectionsFit(body) }
-        self.whenPeerMayForget(through: position, isExact: isExact) { self.whenRedirectionsFit(body) }
+        self.journal.whenPeerMayForget(through: position, isExact: isExact) { self.whenRedirectionsFit(body) }
     }
 
     /// The progress of delivering one batch of a peer's records.
@@ -277,7 +277,7 @@ extension Shard {
             if awaits.storage, message.qos != .atMostOnce { intake.areStored = false }
             // A share group's message was forwarded to another peer. Waiting for that peer could deadlock if it also
             // waits for this node, so the message is stored instead.
-            if awaits.peers, self.storeForwarded() { intake.areStored = false }
+            if awaits.peers, self.confirmations.storeForwarded() { intake.areStored = false }
         }
         intake.count += count
     }

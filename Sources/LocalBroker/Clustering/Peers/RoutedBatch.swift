@@ -123,7 +123,7 @@ extension Delivery {
             if shard == self.shard.index {
                 self.deliverPosted(entries, from: shard, node: peer)
             } else {
-                self.shard.journal.awaitedShards |= run.storingShards & (1 << UInt64(shard))
+                self.shard.pending.awaitedShards |= run.storingShards & (1 << UInt64(shard))
                 self.withCrossShardBuffer(shard) { $0.append(entries: entries) }
             }
         }

@@ -49,7 +49,7 @@ extension Broker {
             log.contacts = contacts
             return areAwaited ? [] : log.removeAll()
         }
-        for deletion in deletions { self.linkShard.storeInBackground(deletion) }
+        for deletion in deletions { self.linkShard.journal.storeInBackground(deletion) }
         let hasDropped: Bool = self.shared.retained.takeHasDroppedTombstones()
         guard !contacts.isEmpty else { return self.shared.absence.exceededBudgets.withLock { $0 = [] } }
         if hasDropped { self.noteBudgetExceeded(by: "retained deletions") }
@@ -80,7 +80,7 @@ extension Broker {
                 .command { shard in
                     shard.beginTick()
                     for session in shard.sessions.values
-                    where session.isAsLoaded && !session.hasMergedCopy
+                    where session.isAsLoaded && !session.lifecycle.hasMergedCopy
                         && EndedSessionLog.list(list, contains: session.clientID, storedBy: epoch)
                     {
                         session.delayedWill = nil
@@ -95,6 +95,6 @@ extension Broker {
 extension Session {
     /// Nothing has resumed, moved or merged the session since this process loaded it.
     var isAsLoaded: Bool {
-        self.origin != .created && self.phase == .present && !self.isMerging && self.state.mergeEpoch == 0
+        self.lifecycle.origin != .created && self.lifecycle.isSettled && self.state.occasional.mergeEpoch == 0
     }
 }

@@ -97,7 +97,7 @@ extension Broker {
                 .command { shard in
                     let origins = Set(shard.sessions.values.lazy.compactMap { $0.state.provisional?.original.node })
                     for epoch in origins.subtracting(bootEpochs).sorted() { self.onProvenDead(bootEpoch: epoch) }
-                    shard.reconciler.rankAdoptedSessions(except: bootEpochs)
+                    shard.provisional.rankAdoptedSessions(except: bootEpochs)
                 }
             )
         }
@@ -106,15 +106,15 @@ extension Broker {
     /// A process that was declared dead is alive, and publishes the wills of its clients itself.
     package func onReturned(bootEpoch: UInt64) {
         for deletion in self.shared.absence.endedSessions.withLock({ $0.remove(storedBy: bootEpoch) }) {
-            self.linkShard.storeInBackground(deletion)
+            self.linkShard.journal.storeInBackground(deletion)
         }
         guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
-        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.onReturned(bootEpoch) }) }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.provisional.onReturned(bootEpoch) }) }
     }
 
     private func reviewProvisionalSessions(after change: (inout OriginalSessions) -> Bool) {
         guard self.shared.reconciliation.originals.withLock({ change(&$0) }) else { return }
-        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.reviewProvisionalSessions() }) }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.provisional.reviewAll() }) }
     }
 
     package var releasedWillCount: UInt64 { self.shared.reconciliation.releasedWills.load(ordering: .relaxed) }

@@ -181,7 +181,7 @@ final class DeliveryHistoryRecorder {
         guard !session.isHistoryDirty, session.state.storedNumber != 0, session.state.readHistory(\.hasChanges) == true
         else { return }
         session.isHistoryDirty = true
-        self.shard.journal.dirtyHistories.append(session)
+        self.shard.pending.dirtyHistories.append(session)
         self.shard.beginTick()
     }
 
@@ -197,14 +197,14 @@ final class DeliveryHistoryRecorder {
         else { return }
         let client: UInt64 = session.publisherHash
         let changes: [JournalEntry] = session.state.history?.takeChanges(session: number, client: client) ?? []
-        self.shard.journal.appendUnordered(changes)
+        self.shard.pending.appendUnordered(changes)
     }
 
     /// Deletes a history from storage. It stays in memory, because the session may continue.
     func deleteRows(of session: Session) {
         let number: UInt64 = session.state.storedNumber
         let changes: [JournalEntry] = session.state.history?.takeDeletions(session: number) ?? []
-        for change in changes { self.shard.store(change) }
+        for change in changes { self.shard.journal.store(change) }
         session.isHistoryDirty = false
         self.setWeight(0, of: session)
     }
@@ -221,7 +221,7 @@ final class DeliveryHistoryRecorder {
         self.aging.beginSweep(mayExpire: mayAge)
         var total: Int = 0
         for session in self.shard.sessions.values {
-            if mayAge, session.phase == .present, session.sink == nil { self.age(session) }
+            if mayAge, session.phase == .present, session.occasional.sink == nil { self.age(session) }
             let isRetained: Bool = session.state.history?.isStored == true && self.retainsHistory
             let isIdle: Bool = mayExpire && !isRetained && session.phase == .present && !session.state.hasLedger
             if isIdle, session.state.history?.wasIdle == true { self.dropHistory(of: session) }

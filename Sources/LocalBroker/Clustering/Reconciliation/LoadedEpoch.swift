@@ -19,17 +19,4 @@ enum LoadedEpoch {
     static func isEstimate(_ epoch: UInt64) -> Bool {
         HybridTimestamp(rawValue: epoch).counter == Self.estimateCounter
     }
-
-    /// The setting that replaces the stored `ProvisionalSession` when a client resumes the session. Until the client
-    /// disconnects, nothing else in storage shows that this copy is newer than its original.
-    static func setting(_ epoch: UInt64, session number: UInt64, client: ClientID) -> Stored.Setting {
-        let hash: UInt64 = client.withBytes { StableHash.hash($0) }
-        return Stored.Setting(name: ProvisionalSession.settingName(ofSession: number), value: "\(epoch) \(hash)")
-    }
-
-    /// Reads the epoch that `setting` stored. Returns nil if the value has another format or belongs to another client.
-    static func resumedAt(settingValue: String, client: ClientID) -> UInt64? {
-        let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
-        return fields.count == 2 && fields[1] == client.withBytes({ StableHash.hash($0) }) ? fields[0] : nil
-    }
 }

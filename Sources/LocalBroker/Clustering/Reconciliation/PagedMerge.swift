@@ -55,7 +55,9 @@ final class PagedMerge {
         if session.isBridge, other.ledger?.isRestored == true, session.connection != nil {
             session.state.ledger?.releasesFirst = true
         }
-        if other.provisional == nil, other.expirySeconds > 0 { session.state.mergeEpoch = shard.shared.makeEpoch() }
+        if other.provisional == nil, other.expirySeconds > 0 {
+            session.state.occasional.mergeEpoch = shard.shared.makeEpoch()
+        }
         self.addHistory()
     }
 
@@ -105,13 +107,13 @@ final class PagedMerge {
         let previous: UInt64 = session.state.queue.lastMessage
         let current: SessionQueue = self.shard.wills.filterMerged(messages, isFromSoleLostPeer: self.isFromSoleLostPeer)
         self.shard.retainedCatchUp.onMerged(current, into: session)
-        self.shard.appendAndStore(current, to: session)
+        self.shard.tails.appendAndStore(current, to: session)
         self.scan?.skipAppended(after: previous)
         // The other copy may be from a time when the client had more permissions.
         session.connection?.beginCheckingMessages()
         session.connection?.pump()
-        if !hadTail { self.shard.shrinkQueue(of: session) }
-        if session.connection != nil { self.shard.readTail(of: session) }
+        if !hadTail { self.shard.tails.shrinkQueue(of: session) }
+        if session.connection != nil { self.shard.tails.read(of: session) }
     }
 
     private func addHistory() {

@@ -7,7 +7,6 @@ import NIOCore
 /// that is not provisional. If that copy is the original, or has the original's `SessionHome` with the same or a later
 /// batch, the merge ignores the provisional session's subscriptions and the messages that came from the replica.
 final class ProvisionalSession: Sendable {
-    static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.
     static let epoch: UInt64 = 2
     /// Lower than `epoch`, because a `ResidualQueue` lacks the will, the QoS 2 state and the older messages of its
@@ -79,39 +78,6 @@ final class ProvisionalSession: Sendable {
             ? count : 0
     }
 
-    // MARK: Storage
-
-    static func settingName(ofSession number: UInt64) -> String { "\(Self.settingPrefix)\(number)" }
-
-    /// The stored form. It includes a hash of the client ID, because an earlier release ignores the setting and may
-    /// give the session number to another client.
-    func setting(ofSession number: UInt64, client: ClientID) -> Stored.Setting {
-        var fields: [UInt64] = [
-            self.original.node, self.original.number, UInt64(self.willPostponedSeconds),
-            UInt64(self.expiryPostponedSeconds), client.withBytes { StableHash.hash($0) },
-            self.original.batch, UInt64(self.inherited.count), UInt64(self.inherited.lastPacketID),
-        ]
-        if self.isResidualQueue { fields.append(1) }
-        let value: String = fields.map { String($0) }.joined(separator: " ")
-        return Stored.Setting(name: Self.settingName(ofSession: number), value: value)
-    }
-
-    /// Fails if the value is malformed or belongs to another client.
-    convenience init?(settingValue: String, client: ClientID) {
-        let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
-        let isResidualQueue: Bool = fields.count == 9 && fields[8] == 1
-        guard fields.count == 8 || isResidualQueue, fields[4] == client.withBytes({ StableHash.hash($0) }) else {
-            return nil
-        }
-        self.init(
-            original: SessionHome(node: fields[0], number: fields[1], batch: fields[5]),
-            willPostponedSeconds: UInt32(clamping: fields[2]),
-            expiryPostponedSeconds: UInt32(clamping: fields[3]),
-            inherited: (UInt16(clamping: fields[6]), UInt16(clamping: fields[7])),
-            isResidualQueue: isResidualQueue
-        )
-    }
-
     // MARK: Migration
 
     func encode(into buffer: inout ByteBuffer) {
@@ -146,12 +112,14 @@ extension SessionState {
         return own.sessionEpoch < (other.provisional?.sessionEpoch ?? UInt64.max)
     }
 
+    var willPostponedSeconds: UInt32 { self.provisional?.willPostponedSeconds ?? 0 }
+
     /// Whether the session continues to queue messages after it has expired, because its original may still be in use.
     /// No client can resume it during that time.
-    var awaitsOriginal: Bool { self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 }
+    var awaitsOriginal: Bool { self.expirySeconds > 0 && self.willPostponedSeconds > 0 }
 
     /// The minimum time for which a session is kept after its expiry if `awaitsOriginal` is true.
-    /// `SessionReconciler.extendIfAwaited` can keep the session longer.
+    /// `ProvisionalSessions.extendIfAwaited` can keep the session longer.
     fileprivate var retentionSeconds: UInt64 { self.awaitsOriginal ? 86_400 : 0 }
 
     /// How much longer than its expiry interval the session exists.
@@ -161,13 +129,7 @@ extension SessionState {
 extension Session {
     /// Whether the session has expired, and is kept only to be merged with its original.
     func hasExpired(at now: NIODeadline) -> Bool {
-        self.state.retentionSeconds > 0 && self.endDue <= now + .seconds(Int64(self.state.retentionSeconds))
-    }
-
-    /// Sets when the will would be due if it were not postponed.
-    func noteWillPostponement() {
-        guard let seconds = self.state.provisional?.willPostponedSeconds, seconds > 0 else { return }
-        self.heldWillDue = self.willDue - .seconds(Int64(seconds))
+        self.state.retentionSeconds > 0 && self.timers.endDue <= now + .seconds(Int64(self.state.retentionSeconds))
     }
 }
 

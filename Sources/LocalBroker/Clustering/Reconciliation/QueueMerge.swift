@@ -110,7 +110,7 @@ struct QueueMerge {
         self.history = other.history?.all ?? NumberRuns()
         self.queued = queued
         self.queueTimes = times
-        self.carried = other.carriedIdentifiers
+        self.carried = other.occasional.carriedIdentifiers
         let usesAll: Bool = isBridge || own.ledger?.releasesFirst == true || other.ledger?.releasesFirst == true
         self.taken = usesAll || own.expirySeconds == 0 || !own.subscribesExactlyOnce ? nil : taken
         self.unidentified = own.ledger?.unidentified ?? NumberRuns()
@@ -136,7 +136,7 @@ struct QueueMerge {
             let isKnown: Bool = (hasIdentity || hasSameTime || self.provisional != nil) && (isDelivered || isQueued)
             let isFinished: Bool = isDelivered && own.ledger?.completed.contains(entry.packetID) == true
             var needsRelease: Bool = !isFinished && self.mayBeHeld(entry, id: id, isKnown: isKnown)
-            defer { if needsRelease { _ = own.owedReleases.insert(entry.packetID) } }
+            defer { if needsRelease { _ = own.occasional.owedReleases.insert(entry.packetID) } }
             guard entry.state != .awaitingComplete else {
                 if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
                 return
@@ -146,7 +146,7 @@ struct QueueMerge {
             if self.provisional == nil, !isDelivered, self.queued[id] == entry.packetID, self.mayHaveBeenSent(entry),
                 own.queue.find(entry.packetID) == nil
             {
-                _ = own.carriedIdentifiers.insert(entry.packetID)
+                _ = own.occasional.carriedIdentifiers.insert(entry.packetID)
             }
             if needsRelease, hasIdentity, !isDelivered, self.renumberUnsent(id, as: entry.packetID, in: &own) {
                 needsRelease = false
@@ -192,11 +192,11 @@ struct QueueMerge {
     private mutating func carry(_ packetID: UInt16, into own: inout SessionState) -> Bool {
         assert(packetID != 0, "only an identifier that the client may hold is carried")
         guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.queue.lastPacketID),
-            !own.owedReleases.contains(packetID), self.taken?.insert(packetID) == true
+            !own.occasional.owedReleases.contains(packetID), self.taken?.insert(packetID) == true
         else { return false }
         own.queue.staysInRange = true
         RecoveryBranch.packetIdentifierCarriedOver.mark()
-        _ = own.carriedIdentifiers.insert(packetID)
+        _ = own.occasional.carriedIdentifiers.insert(packetID)
         return true
     }
 
@@ -204,7 +204,7 @@ struct QueueMerge {
     /// which the older copy may have sent it. Returns whether it did.
     private mutating func renumberUnsent(_ id: MessageID, as packetID: UInt16, in own: inout SessionState) -> Bool {
         guard let current: UInt16 = self.queued[id], current != 0, own.ledger?.mayHaveSent(current) != true,
-            !own.carriedIdentifiers.contains(current),
+            !own.occasional.carriedIdentifiers.contains(current),
             let index: CircularBuffer<SessionQueue.Entry>.Index = own.queue.findWaiting(
                 current,
                 id,

@@ -27,8 +27,8 @@ extension SessionState {
     /// Adds the other copy's `owedReleases` and `carriedIdentifiers`. The client may still treat these packet
     /// identifiers as in use, although that copy has no message in flight with them.
     mutating func addHeldIdentifiers(of other: SessionState) {
-        self.owedReleases.formUnion(other.owedReleases)
-        self.carriedIdentifiers.formUnion(other.carriedIdentifiers)
+        self.occasional.owedReleases.formUnion(other.occasional.owedReleases)
+        self.occasional.carriedIdentifiers.formUnion(other.occasional.carriedIdentifiers)
     }
 
     /// Exchanges queues with the original of this provisional session, because the original's messages may be in
@@ -42,7 +42,7 @@ extension SessionState {
         }
         original.shares = self.shares
         swap(&self.queue, &original.queue)
-        swap(&self.carriedIdentifiers, &original.carriedIdentifiers)
+        swap(&self.occasional.carriedIdentifiers, &original.occasional.carriedIdentifiers)
         swap(&self.storedNumber, &original.storedNumber)
         swap(&self.provisional, &original.provisional)
         swap(&self.ledger, &original.ledger)

@@ -41,7 +41,7 @@ final class TailScan {
         }
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let bound = NIOLoopBound((scan: self, done: done), eventLoop: self.shard.eventLoop)
-        self.shard.read(
+        self.shard.journal.read(
             TailRead(session: number, after: self.cursor, countMax: 1_000, bytesMax: 1 << 20, includesPostponed: true) {
                 page in
                 mailbox.post(

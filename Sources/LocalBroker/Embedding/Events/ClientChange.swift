@@ -38,9 +38,3 @@ extension Broker {
         self.shared.clientChanges.withLock { $0 = ClientChangeHandler(body: body) }
     }
 }
-
-extension Shard {
-    func notify(_ change: ClientChange, of clientID: String) {
-        self.shared.clientChanges.withLock { $0 }?.body(clientID, change)
-    }
-}

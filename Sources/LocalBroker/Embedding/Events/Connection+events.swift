@@ -5,22 +5,22 @@ extension Connection {
     /// Reports the connection, after CONNACK has been sent.
     func noteConnected() {
         self.core.onAnnounced()
-        self.shard.notify(.connected, of: self.clientID)
+        self.shard.events.notify(.connected, of: self.clientID)
         self.publishEvent(ending: nil)
-        guard self.shard.notes([.connected, .disconnected]) else { return }
+        guard self.shard.events.wants([.connected, .disconnected]) else { return }
         // The `ClientInfo` is created now, while the whole CONNECT is available. The `disconnected` event reuses it.
         let info = self.clientInfo()
-        if self.shard.notes(.connected) { self.shard.note(.connected(info)) }
+        if self.shard.events.wants(.connected) { self.shard.events.add(.connected(info)) }
     }
 
     /// Reports the disconnection. Call it while the connection still has its session, which holds the client
     /// identifier.
     func noteDisconnected() {
         guard self.core.isAnnounced else { return }
-        self.shard.notify(.disconnected(self.ending), of: self.clientID)
+        self.shard.events.notify(.disconnected(self.ending), of: self.clientID)
         self.publishEvent(ending: self.ending)
-        guard self.shard.notes(.disconnected) else { return }
-        self.shard.note(.disconnected(self.clientInfo(), self.ending))
+        guard self.shard.events.wants(.disconnected) else { return }
+        self.shard.events.add(.disconnected(self.clientInfo(), self.ending))
     }
 
     private func publishEvent(ending: ConnectionEnding?) {
@@ -30,7 +30,7 @@ extension Connection {
 
     /// Reports that the client was refused, unless its CONNECT could not be parsed.
     func noteRefused(_ reason: ReasonCode, _ connect: Connect? = nil) {
-        guard self.shard.notes(.refused), let connect = connect ?? self.login?.request.connect else { return }
+        guard self.shard.events.wants(.refused), let connect = connect ?? self.login?.request.connect else { return }
         let info = ClientInfo(
             clientID: self.login?.request.clientID ?? connect.clientIdentifier,
             userName: self.clientAccess?.userName,
@@ -39,6 +39,6 @@ extension Connection {
             connect: connect,
             certificate: self.certificate
         )
-        self.shard.note(.refused(info, reason))
+        self.shard.events.add(.refused(info, reason))
     }
 }

@@ -14,9 +14,9 @@ extension Broker {
         let requests = subscriptions.map { SubscriptionRequest($0) }
         return await self.changeSession(of: id, count: requests.count) { shard, session, done in
             let change = shard.subscribe(session, to: requests)
-            let visibility: RouteVisibility? = session.connection?.beginPending(change, of: session)
+            let visibility: RouteVisibility? = session.connection?.retained.beginPending(change, of: session)
             shard.apply(change.operations, of: session, for: nil, waitsForPeers: true, visibility: visibility) {
-                session.connection?.endPending(change, of: session)
+                session.connection?.retained.endPending(change, of: session)
                 // If the session has moved to another shard meanwhile, retained messages are not sent.
                 if session.phase == .present {
                     shard.expectRetained(change, of: session)
@@ -79,8 +79,7 @@ extension Broker {
             let isPosted = self.shared.access.checks.post(on: shard.eventLoop) {
                 let shard = shard.value
                 shard.beginTick()
-                guard let session = shard.sessions[clientID], session.location == location, session.phase == .present,
-                    !session.isMerging
+                guard let session = shard.sessions[clientID], session.location == location, session.lifecycle.isSettled
                 else { return response.complete(.inTransit) }
                 // This task fails if the event loop shuts down before there is a result.
                 let end = shard.eventLoop.scheduleTask(in: .hours(24 * 365)) {}

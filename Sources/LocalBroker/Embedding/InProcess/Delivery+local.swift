@@ -125,8 +125,12 @@ extension Delivery {
     private func session(standingFor name: ClientID) -> Session {
         if let last = self.local.publisher, last.clientID == name { return last }
         let location = SessionShardMap.Location(shard: self.shard.index, token: 0)
-        let session = Session(clientID: name, slot: .max, location: location, phase: .departing)
-        session.isApplication = true
+        let session = Session(
+            clientID: name,
+            slot: .max,
+            location: location,
+            SessionLifecycle(.departing, origin: .application)
+        )
         self.local.publisher = session
         return session
     }
@@ -182,8 +186,8 @@ extension Delivery {
         self.watchLoop()
         receipt.begin()
         let last = self.local.held.last
-        let storage = awaits.storage ? self.shard.awaitStorage() : nil
-        let peers = awaits.peers ? self.shard.awaitPeers() : nil
+        let storage = awaits.storage ? self.shard.journal.awaitStorage() : nil
+        let peers = awaits.peers ? self.shard.confirmations.awaitPeers() : nil
         peers?.messages += 1
         if let storage, storage !== last?.storage { storage.afterwards.append { self.releaseReceipts() } }
         if let peers, peers !== last?.peers { peers.afterwards.append { _ in self.releaseReceipts() } }

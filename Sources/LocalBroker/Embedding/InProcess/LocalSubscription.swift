@@ -76,9 +76,9 @@ extension Shard {
         self.delivery.watchLoop()
         // No client has an empty identifier, and a session in the `departing` phase is neither counted nor listed.
         let session = self.makeTransient(ClientID(text: ""))
-        session.phase = .departing
+        session.lifecycle.depart()
         session.feed = FeedOutlet(feed, eventLoop: self.eventLoop)
-        session.wasSubscribed = true
+        session.lifecycle.onRouted()
         let operations = filters.map { filter -> RouteOperation in
             var route = Route(subscriber: session.subscriberID, options: SubscriptionOptions(qos: 0))
             if RouteTrie.isShared(filter) { route.share = session.state.shares.assign(filter) ?? 0 }

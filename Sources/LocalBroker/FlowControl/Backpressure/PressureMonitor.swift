@@ -30,18 +30,18 @@ final class PressureMonitor {
 
     /// Whether a full queue takes further messages, because publishers are being slowed down or rejected instead.
     func allowsExcess(in session: Session) -> Bool {
-        guard session.state.queue.byteCount - Self.excessBytesMax < self.shard.bytesMax(of: session),
-            self.shard.limits.memoryLevel == 0 || self.shard.hasTailOnDisk(session)
+        guard session.state.queue.byteCount - Self.excessBytesMax < self.shard.queueLimits.bytesMax(of: session),
+            self.shard.limits.memoryLevel == 0 || self.shard.queueLimits.hasTailOnDisk(session)
         else { return false }
         let hasPeers: Bool = self.shard.shared.peerCount.load(ordering: .relaxed) > 0
-        return self.shard.rejectsWhenFull(session)
+        return self.shard.queueLimits.rejectsWhenFull(session)
             || hasPeers && session.state.expirySeconds > 0 && self.isSlow(session)
     }
 
     /// Starts tracking a session that was slow or full when `message` arrived for it.
     @inline(never)
     func watch(_ session: Session, receiving message: MessageView) {
-        guard self.shard.rejectsWhenFull(session) || self.isSlow(session) else { return }
+        guard self.shard.queueLimits.rejectsWhenFull(session) || self.isSlow(session) else { return }
         var isNew: Bool = self.entries[session.slot]?.session !== session
         if isNew { self.entries[session.slot] = Entry(session: session) }
         if !session.readsAll, self.entries[session.slot]?.filters.acceptsTopics == true {
@@ -60,11 +60,11 @@ final class PressureMonitor {
     }
 
     private func condition(of session: Session, hold: SlowListingHold?) -> PressuredFilter.Condition? {
-        if self.shard.rejectsWhenFull(session), !self.shard.hasRoom(for: 0, in: session) {
+        if self.shard.queueLimits.rejectsWhenFull(session), !self.shard.queueLimits.hasRoom(for: 0, in: session) {
             // No new message reaches a queue whose publishers are refused, so nothing else would discard its expired
             // messages.
-            _ = self.shard.discardExpired(for: 0, in: session)
-            if !self.shard.hasRoom(for: 0, in: session) { return .full }
+            _ = self.shard.queueLimits.discardExpired(for: 0, in: session)
+            if !self.shard.queueLimits.hasRoom(for: 0, in: session) { return .full }
         }
         let isHeld = hold?.applies(waitingCount: session.state.queue.waitingCount, now: self.shard.now) == true
         return self.isSlow(session) || isHeld && session.connection != nil ? .slow : nil

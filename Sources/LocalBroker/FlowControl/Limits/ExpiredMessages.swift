@@ -33,12 +33,14 @@ struct ExpiredMessages {
                 || self.session.state.queue.earliestExpiry <= self.shard.nowMilliseconds
         else { return false }
         self.discardOldest()
-        self.shard.readTail(of: self.session)
+        self.shard.tails.read(of: self.session)
         if fits(false) { return true }
-        if self.shard.now >= self.session.nextExpirySearch, self.session.hasSettledQueue { self.beginSearch() }
+        if self.shard.now >= self.session.occasional.nextExpirySearch, self.session.hasSettledQueue {
+            self.beginSearch()
+        }
         if fits(false) { return true }
         let isReading =
-            self.session.nextExpirySearch == .distantFuture || self.session.state.queue.heldWaitingCount == 0
+            self.session.occasional.nextExpirySearch == .distantFuture || self.session.state.queue.heldWaitingCount == 0
         return isReading && self.session.state.queue.tail.count > 0 && fits(true)
     }
 
@@ -47,20 +49,20 @@ struct ExpiredMessages {
         while let entry = self.session.state.queue.nextWaiting() {
             var expiry: UInt64 = 0
             self.session.state.queue.withRecord(of: entry) { expiry = MessageRecord.expiry(of: $0) }
-            guard expiry != 0, expiry <= self.shard.expiryTime(ofMessage: entry.message) else { return }
+            guard expiry != 0, expiry <= self.shard.downtime.expiryTime(ofMessage: entry.message) else { return }
             if let queue = BridgeQueue(self.session, shard: self.shard) {
                 queue.drop(entry)
             } else {
                 _ = self.session.state.queue.dropOldestWaiting()
-                self.shard.storeChanges(of: self.session)
+                self.shard.journal.storeChanges(of: self.session)
             }
             self.countDiscarded(1)
-            if entry.qos != .atMostOnce { self.shard.noteDiscarded(of: self.session, .messageExpired) }
+            if entry.qos != .atMostOnce { self.shard.drops.noteDiscarded(of: self.session, .messageExpired) }
         }
     }
 
     private func beginSearch() {
-        self.session.nextExpirySearch = .distantFuture
+        self.session.occasional.nextExpirySearch = .distantFuture
         self.session.expectsExpired = self.session.state.queue.earliestExpiry != .max
         // The search recomputes the earliest expiry. If it is interrupted, the flag stays set and causes another
         // search.
@@ -109,13 +111,14 @@ struct ExpiredMessages {
     }
 
     private func endSearch() {
-        self.session.nextExpirySearch = self.shard.now + Self.pausePerMessage * self.session.state.queue.waitingCount
+        self.session.occasional.nextExpirySearch =
+            self.shard.now + Self.pausePerMessage * self.session.state.queue.waitingCount
     }
 
     private func countDiscarded(_ count: Int) {
         guard count > 0 else { return }
         self.shard.statistics.droppedExpired += UInt64(count)
-        self.shard.noteDropped(count, of: self.session, .expired)
+        self.shard.drops.noteDropped(count, of: self.session, .expired)
     }
 }
 

@@ -64,7 +64,7 @@ extension Shard {
         let isWorse = level > self.limits.memoryLevel
         self.limits.setMemory(level: level, refusesClients: refusesClients)
         guard isWorse else { return }
-        if wasCalm { self.spillOfflineQueues() }
+        if wasCalm { self.tails.spillOfflineQueues() }
         let isShedding = !self.connectionsToShed.isEmpty
         self.connectionsToShed = self.connections.values.filter { $0.backlog > self.limits.queuedBytesMax }
         if !isShedding { self.shedSome() }

@@ -92,7 +92,7 @@ final class AbandonedSessions: Sendable {
     }
 
     private static func candidate(_ session: Session, on shard: Shard, _ outages: Outages) -> RoomPlanner.Candidate? {
-        guard session.disconnectedAt != 0, session.connection == nil, session.phase == .present, !session.isMerging,
+        guard session.disconnectedAt != 0, session.connection == nil, session.lifecycle.isSettled,
             session.jobsInTransit == nil, !session.clientID.isReserved
         else { return nil }
         let absence: UInt64 = outages.runningTime(since: session.disconnectedAt, now: shard.nowMilliseconds)

@@ -65,7 +65,7 @@ struct UnstoredDelivery {
 
     /// Calls `route`, which must publish the message with the given context.
     func perform(bytes: Int, _ route: (PublishContext) -> Void) {
-        self.shard.awaitSubscribers()
+        self.shard.journal.awaitSubscribers()
         guard !self.omitted.isEmpty else { return route(PublishContext()) }
         self.shard.shared.abandoned.request(bytes: bytes, now: self.shard.nowMilliseconds)
         for (index, sessions) in Dictionary(grouping: self.omitted.values, by: \.shard) {
@@ -73,7 +73,7 @@ struct UnstoredDelivery {
                 .command { shard in
                     shard.beginTick()
                     for case let session? in sessions.map({ shard.sessions[slot: $0.slot] }) {
-                        shard.noteDroppedFromQueue(of: session)
+                        shard.queueLimits.noteDroppedFromQueue(of: session)
                     }
                 }
             )

@@ -77,6 +77,18 @@ struct RecordBuffer: Sendable {
         SortedList<UInt64>.partition(0..<references.count) { references[offset: $0].offset < offset }
     }
 
+    /// Whether the buffer has all of a record, including any shared payload.
+    func hasRecord(at offset: UInt64, length: Int) -> Bool {
+        offset >= self.base && offset + UInt64(max(0, length - (self.payload(at: offset)?.count ?? 0))) <= self.end
+    }
+
+    /// A reference without a record would keep its payload in memory.
+    var violatedInvariant: String? {
+        guard let offsets: [UInt64] = self.references?.map(\.offset) else { return nil }
+        let isOrdered: Bool = zip(offsets, offsets.dropFirst() + [self.end]).allSatisfy { $0 < $1 }
+        return isOrdered && offsets.first ?? 0 >= self.base && !offsets.isEmpty ? nil : "a shared payload has no record"
+    }
+
     // MARK: Adding
 
     mutating func reserveCapacity(_ bytes: Int) { self.bytes.reserveCapacity(bytes) }

@@ -28,7 +28,7 @@ import Protocol
 ///
 /// For example, a client goes offline. Its messages are stored, and stay in memory until the queue has used its share.
 /// Later ones go to the tail. When the client returns, the messages in flight are retransmitted and the waiting ones
-/// follow. Whenever few are left in memory, `Shard.readTail` fetches the next page of the tail.
+/// follow. Whenever few are left in memory, `QueueTails.read` fetches the next page of the tail.
 ///
 /// Storage does not record that a message was sent, only that it was received (PUBREC) or finished. A stored message
 /// gets its packet identifier when it is queued, and a QoS 2 message is sent only once it is stored (`storedThrough`).

@@ -29,10 +29,10 @@ extension Connection {
             if self.shard.configuration.writeDelay > .zero,
                 kind != .pubAck || self.acknowledgements.isNearWindow
             {
-                self.shard.skipWriteDelay(atPeersToo: awaits.peers)
+                self.shard.journal.skipWriteDelay(atPeersToo: awaits.peers)
             }
         }
-        if kind == .pubAck, reason == .success, !awaits.peers, awaits.storage, let promise = self.shard.journal.promise,
+        if kind == .pubAck, reason == .success, !awaits.peers, awaits.storage, let promise = self.shard.pending.promise,
             self.acknowledgements.extend(by: packetID, after: promise)
         {
             return
@@ -43,8 +43,8 @@ extension Connection {
             packetID: packetID,
             reason: reason,
             explanation: explanation,
-            storage: awaits.storage ? self.shard.awaitStorage(for: self) : nil,
-            peers: awaits.peers ? self.shard.awaitPeers(for: self) : nil,
+            storage: awaits.storage ? self.shard.journal.awaitStorage(for: self) : nil,
+            peers: awaits.peers ? self.shard.confirmations.awaitPeers(for: self) : nil,
             awaitsEarlierMessages: awaits.earlierMessages
         )
         self.acknowledgements.append(entry)
@@ -53,8 +53,8 @@ extension Connection {
 
     /// Queues a PUBREL or PUBCOMP until this tick's changes are stored.
     func holdRelease(_ kind: AckKind, _ packetID: UInt16, _ reason: ReasonCode) {
-        self.shard.skipWriteDelay()
-        let promise: StoragePromise = self.shard.awaitStorage(for: self)
+        self.shard.journal.skipWriteDelay()
+        let promise: StoragePromise = self.shard.journal.awaitStorage(for: self)
         self.releases.append(PendingReleases.Entry(kind: kind, packetID: packetID, reason: reason, storage: promise))
         if self.releases.isOverfull { self.onIdentifiersReused() }
     }
@@ -75,7 +75,9 @@ extension Connection {
     /// Sends the queued acknowledgements in order, stopping at the first one that still has to wait.
     func releaseAcknowledgements() {
         self.releasePublishAcks()
-        while self.isOpen, let entry = self.releases.popReady(storeAgain: { self.shard.awaitStorage(for: self) }) {
+        while self.isOpen,
+            let entry = self.releases.popReady(storeAgain: { self.shard.journal.awaitStorage(for: self) })
+        {
             self.acknowledge(entry.kind, entry.packetID, entry.reason)
         }
     }
@@ -84,7 +86,7 @@ extension Connection {
         while self.isOpen,
             let (entry, hasFailed) = self.acknowledgements.popReady(
                 now: self.shard.now,
-                keepsFailed: { self.delaysUnstored() }
+                keepsFailed: { self.delay.delaysUnstored() }
             )
         {
             if entry.awaitsEarlierMessages, !hasFailed { self.delayed?.lastProgress = self.shard.now }
@@ -111,7 +113,7 @@ extension Connection {
     private func refuseUnstored(_ entry: PendingAcknowledgements.Entry, _ packetID: UInt16) {
         // An error in PUBREC frees the identifier at once.
         if entry.kind == .pubRec, let session = self.session, session.state.received.remove(packetID) {
-            self.shard.forgetReceipt(packetID, of: session)
+            self.shard.journal.forgetReceipt(packetID, of: session)
             PublisherReceipts(shard: self.shard, session: session).onRefused(packetID)
         }
         if entry.reason == .success {

@@ -69,7 +69,9 @@ extension Connection {
         self.measureLink()
         if self.pacer.room > 0 { return true }
         // Stop pacing if the queue may drop messages, because a delayed reply is better than a dropped message.
-        if self.shard.limits.memoryLevel > 0 || session.state.queue.waitingCount >= self.shard.countMax(of: session) {
+        if self.shard.limits.memoryLevel > 0
+            || session.state.queue.waitingCount >= self.shard.queueLimits.countMax(of: session)
+        {
             return true
         }
         self.pauseForLink()

@@ -69,7 +69,7 @@ extension Connection {
             connect: connect
         )
         let login = Login(request, listener: self.listener, shared: shared, eventLoop: self.shard.eventLoop) {
-            self.perform($0)
+            self.authentication.perform($0)
         }
         self.login = login
         login.start(data: connect.properties.authenticationData)

@@ -16,7 +16,7 @@ extension Connection {
         if !self.core.isFinishing {
             self.core.onFinishing()
             self.isParked = session.state.expirySeconds > 0
-            if !self.acknowledgements.isEmpty { self.shard.skipWriteDelay(atPeersToo: true) }
+            if !self.acknowledgements.isEmpty { self.shard.journal.skipWriteDelay(atPeersToo: true) }
         }
         if !self.acknowledgements.isEmpty || !self.releases.isEmpty { return elapsed >= Self.finishingTimeMax }
         let awaitsClient = session.state.queue.unfinishedCount > 0 || session.state.received.count > 0

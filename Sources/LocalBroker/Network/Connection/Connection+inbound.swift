@@ -8,11 +8,7 @@ extension Connection {
     /// Handles one complete packet.
     ///
     /// - Returns: false if the packet must wait, for the session, the authorizer or a hook.
-    func handle(
-        _ frame: Frame,
-        _ span: RawSpan,
-        _ bytes: UnsafeRawBufferPointer
-    ) throws(ProtocolError) -> Bool {
+    func handle(_ frame: Frame, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) throws(ProtocolError) -> Bool {
         guard let type = frame.type else {
             preconditionFailure("the scanner lets no frame of type 0 through")
         }
@@ -75,7 +71,7 @@ extension Connection {
             mounted.will?.topic = mountPoint + topic
             try self.onConnect(mounted)
         case .disconnect(let disconnect): try self.onDisconnect(disconnect)
-        case .auth(let auth): try self.onAuth(auth)
+        case .auth(let auth): try self.authentication.onAuth(auth)
         default: preconditionFailure("the core let through a packet that nobody handles: \(packet)")
         }
     }
@@ -149,7 +145,7 @@ extension Connection {
     ) throws(ProtocolError) -> Bool {
         var packet = PublishedPacket(publish)
         if packet.qos == .exactlyOnce {
-            if self.stallsForReplica(of: session) {
+            if self.delay.stallsForReplica(of: session) {
                 self.stall(.missingReplica)
                 return false
             }
@@ -222,7 +218,7 @@ extension Connection {
         case .atMostOnce:
             self.delivery.publish(message, from: self, publisher: session)
         case .atLeastOnce:
-            if self.admits(message, packet) { self.routeAtLeastOnce(message, packet, session) }
+            if self.delay.admits(message, packet) { self.routeAtLeastOnce(message, packet, session) }
         case .exactlyOnce: self.deliverOnce(message, packet, session)
         }
     }
@@ -238,7 +234,7 @@ extension Connection {
         if outcome.isTaken {
             self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
         } else {
-            self.refuseUnretained(packet)
+            self.delay.refuseUnretained(packet)
         }
     }
 
@@ -248,16 +244,19 @@ extension Connection {
         guard !session.state.received.contains(packet.packetID) else {
             if session.state.unconfirmed.remove(packet.packetID) {
                 self.delivery.publishRetransmission(message, from: self)
-                self.shard.storeReceipt(packet.packetID, of: session)
+                self.shard.journal.storeReceipt(packet.packetID, of: session)
             }
             // The duplicate's PUBREC must wait too, because the original may still be unacknowledged: storage may have
             // failed, or the peers may not have confirmed it.
-            var awaits = AckRequirements(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
+            var awaits = AckRequirements(
+                storage: self.shard.shared.storage != nil,
+                peers: self.shard.confirmations.awaitAllPeers()
+            )
             awaits.earlierMessages = true
             self.acknowledge(.pubRec, packet.packetID, after: awaits)
             return
         }
-        if self.admits(message, packet) { self.routeExactlyOnce(message, packet, session) }
+        if self.delay.admits(message, packet) { self.routeExactlyOnce(message, packet, session) }
     }
 
     func routeExactlyOnce(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
@@ -268,7 +267,7 @@ extension Connection {
         )
         // An error in PUBREC frees the identifier at once.
         guard outcome.isTaken else {
-            self.refuseUnretained(packet)
+            self.delay.refuseUnretained(packet)
             return
         }
         self.keepReceipt(packet.packetID, session, after: outcome.awaits)
@@ -286,7 +285,7 @@ extension Connection {
     private func keepReceipt(_ packetID: UInt16, _ session: Session, after awaits: AckRequirements) {
         var awaits = awaits
         _ = session.state.received.insert(packetID)
-        if self.shard.storeReceipt(packetID, of: session) { awaits.storage = true }
+        if self.shard.journal.storeReceipt(packetID, of: session) { awaits.storage = true }
         self.acknowledge(.pubRec, packetID, after: awaits)
     }
 
@@ -355,7 +354,7 @@ extension Connection {
     /// repeated, and is not an error.
     func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
-        self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
+        self.shard.events.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
         if session.state.hasLedger || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             self.shard.reconciler.histories.onAcknowledgement(ack.kind, ack.packetID, of: session)
         } else if session.state.expirySeconds > 0, self.shard.shared.reconciliation.isEnabled.load(ordering: .relaxed) {
@@ -364,17 +363,17 @@ extension Connection {
         switch ack.kind {
         case .pubAck:
             if let message = session.state.queue.finishFirst(ack.packetID) {
-                if message != 0 { self.shard.storeFinished(message, of: session) }
+                if message != 0 { self.shard.journal.storeFinished(message, of: session) }
             } else if !session.state.queue.onAck(ack.packetID) {
                 return try self.checkKind(of: ack, session)
             }
-            if !self.withheldJobs.isEmpty { self.retryWithheldJobs(of: session) }
+            if !self.withheldJobs.isEmpty { self.jobs.retryWithheldJobs(of: session) }
             self.pumpIfNeeded(session)
         case .pubRec:
             let isError = ack.reason.isError
             if !session.state.shares.isEmpty { self.shard.noteJobReceived(ack.packetID, by: session) }
             if session.state.queue.onReceived(ack.packetID, isError: isError) {
-                self.shard.storeChanges(of: session)
+                self.shard.journal.storeChanges(of: session)
                 if isError {
                     self.pump()
                 } else {
@@ -431,7 +430,7 @@ extension Connection {
     private func complete(_ packetID: UInt16, isKnown: Bool, _ session: Session) {
         let reason: ReasonCode = isKnown ? .success : .packetIdentifierNotFound
         guard session.state.storedNumber != 0 else { return self.acknowledge(.pubComp, packetID, reason) }
-        if isKnown { self.shard.forgetReceipt(packetID, of: session) }
+        if isKnown { self.shard.journal.forgetReceipt(packetID, of: session) }
         self.holdRelease(.pubComp, packetID, reason)
     }
 

@@ -94,7 +94,7 @@ extension Connection {
     /// Counts messages for this client that were dropped.
     func noteDropped(_ cause: DroppedMessages.Cause, _ count: Int = 1) {
         self.traffic.droppedMessages &+= UInt64(count)
-        if let session = self.session { self.shard.noteDropped(count, of: session, cause) }
+        if let session = self.session { self.shard.drops.noteDropped(count, of: session, cause) }
     }
 
     /// Disconnects the client after the current publish, because its queue is full.

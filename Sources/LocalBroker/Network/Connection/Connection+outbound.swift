@@ -23,7 +23,7 @@ extension Connection {
             self.noteDropped(.expired)
             return
         }
-        if self.replay != nil { self.noteSendingForReplay(message.id, retain: retain) }
+        self.replay?.noteSending(message.id, retain: retain)
         let header = PublishHeader(
             version: self.version,
             qos: .atMostOnce,
@@ -129,7 +129,7 @@ extension Connection {
         var header = header
         // A session that ends with its connection never sends a message again.
         let isNeededLater =
-            session.state.expirySeconds > 0 || number != 0 || share != 0 || self.shard.notes(.acknowledged)
+            session.state.expirySeconds > 0 || number != 0 || share != 0 || self.shard.events.wants(.acknowledged)
         header.packetID = session.state.queue.appendSent(
             message,
             header,
@@ -137,7 +137,7 @@ extension Connection {
             storedAs: number,
             keepsRecord: isNeededLater
         )
-        if session.followsReplay { self.noteSendingForReplay(message.id, retain: header.retain) }
+        if session.followsReplay { self.replay?.noteSending(message.id, retain: header.retain) }
         self.countSent(message.payload.count)
         self.paced { self.append(message, header) }
         self.progress.onMessageSent()
@@ -161,26 +161,28 @@ extension Connection {
         while session.state.queue.canResend(window: session.window), self.acceptsNextMessage(of: session) {
             session.state.queue.resendNext { entry, record in self.resend(entry, record) }
         }
-        if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
+        if session.mayBeReplaying { self.wills.advanceGate(by: 0, of: session) }
         if self.isBridgeLink { session.state.queue.updateGaps() }
         while session.state.queue.canSend(window: session.window), self.acceptsNextMessage(of: session) {
             session.state.queue.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
             if self.isBridgeLink { session.state.queue.updateGaps() }
-            if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
+            if session.mayBeReplaying { self.wills.advanceGate(by: 1, of: session) }
         }
-        if !self.withheldJobs.isEmpty { self.unblockQueue(of: session) }
+        if !self.withheldJobs.isEmpty { self.jobs.unblockQueue(of: session) }
         if self.authorization.queueFilter != nil, !session.state.queue.hasUnsent { self.authorization.onQueueDrained() }
-        if session.state.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
-        self.shard.storeChanges(of: session)
-        self.shard.readTail(of: session)
+        if session.state.occasional.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
+        self.shard.journal.storeChanges(of: session)
+        self.shard.tails.read(of: session)
         if session.mayBeReplaying { self.pumpRetained() }
     }
 
     /// Sends PUBREL for the packet identifiers that only a merged copy of the session had in use, so that the client
     /// does not drop new messages with them as duplicates. They remain in `owedReleases` until PUBCOMP arrives.
     func sendOwedReleases() {
-        guard let session = self.session, session.state.owedReleases.count > 0, !self.isParked else { return }
-        for packetID in session.state.owedReleases.all {
+        guard let session = self.session, session.state.occasional.owedReleases.count > 0, !self.isParked else {
+            return
+        }
+        for packetID in session.state.occasional.owedReleases.all {
             if session.state.queue.find(packetID) != nil {
                 OwedReleases(shard: self.shard, session: session).remove(packetID)
             } else {
@@ -191,8 +193,8 @@ extension Connection {
 
     /// Frees the packet identifiers of merged messages that were dropped or moved instead of being sent.
     private func releaseCarriedIdentifiers(of session: Session) {
-        guard !session.state.queue.hasUnsent, session.sink == nil else { return }
-        let remaining: PacketIDSet = exchange(&session.state.carriedIdentifiers, with: PacketIDSet())
+        guard !session.state.queue.hasUnsent, session.occasional.sink == nil else { return }
+        let remaining: PacketIDSet = exchange(&session.state.occasional.carriedIdentifiers, with: PacketIDSet())
         for packetID in remaining.all { OwedReleases(shard: self.shard, session: session).insert(packetID) }
         self.sendOwedReleases()
     }
@@ -255,7 +257,7 @@ extension Connection {
         }
         let expiry: UInt32? =
             message.expiry == 0
-            ? nil : message.remainingExpiry(nowMilliseconds: self.shard.expiryTime(ofMessage: entry.message))
+            ? nil : message.remainingExpiry(nowMilliseconds: self.shard.downtime.expiryTime(ofMessage: entry.message))
         if expiry == 0, !isDuplicate {
             if entry.qos == .exactlyOnce, let session, session.bridge?.needsRelease() == true {
                 OwedReleases(shard: self.shard, session: session).insert(entry.packetID)
@@ -269,7 +271,9 @@ extension Connection {
             self.noteDiscarded(entry, .messageExpired)
             return false
         }
-        if message.id.isWill, let session, self.shard.wills.drops(message.id, mergedAt: session.state.mergeEpoch) {
+        if message.id.isWill, let session,
+            self.shard.wills.drops(message.id, mergedAt: session.state.occasional.mergeEpoch)
+        {
             let mayHaveBeenSent: Bool = isDuplicate || session.state.ledger?.mayHaveSent(entry.packetID) == true
             if entry.qos == .exactlyOnce, mayHaveBeenSent { self.freePacketID(entry.packetID) }
             return false
@@ -284,10 +288,11 @@ extension Connection {
         {
             return false
         }
-        if entry.share != 0, entry.qos == .atLeastOnce, self.withholds(message, entry) { return true }
+        if entry.share != 0, entry.qos == .atLeastOnce, self.jobs.withholds(message, entry) { return true }
         guard self.passesLedger(message, entry, isDuplicate: isDuplicate) else { return false }
         let isCarried: Bool =
-            entry.qos == .exactlyOnce && self.session?.state.carriedIdentifiers.contains(entry.packetID) == true
+            entry.qos == .exactlyOnce
+            && self.session?.state.occasional.carriedIdentifiers.contains(entry.packetID) == true
         let header = PublishHeader(
             version: self.version,
             qos: entry.qos,
@@ -297,7 +302,7 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: entry.subscriptionIdentifier
         )
-        if self.replay != nil { self.noteSendingForReplay(message.id, retain: header.retain) }
+        self.replay?.noteSending(message.id, retain: header.retain)
         guard self.paced({ self.sendIfAccepted(message, header) }) else {
             if let session {
                 session.deliveriesInFlight.remove(MessageID(of: message, entry, shares: session.state.shares))
@@ -309,7 +314,7 @@ extension Connection {
         }
         if message.id.isPresumed { self.shard.wills.onDelivered(presumed: message.id) }
         if let job, entry.qos == .exactlyOnce { self.shard.shared.completedJobs.onSent(job, by: self) }
-        if isCarried { _ = self.session?.state.carriedIdentifiers.remove(entry.packetID) }
+        if isCarried { _ = self.session?.state.occasional.carriedIdentifiers.remove(entry.packetID) }
         if message.stamp != 0, entry.share == 0, let session {
             self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.hasLedger)
         }
@@ -318,7 +323,7 @@ extension Connection {
     }
 
     private func noteDiscarded(_ entry: SessionQueue.Entry, _ reason: DiscardReason) {
-        if entry.qos != .atMostOnce, let session { self.shard.noteDiscarded(of: session, reason) }
+        if entry.qos != .atMostOnce, let session { self.shard.drops.noteDiscarded(of: session, reason) }
     }
 
     private func sendIfAccepted(_ message: MessageView, _ header: PublishHeader) -> Bool {
@@ -375,11 +380,6 @@ extension PublishHeader {
     /// Appends the packet. Appends nothing if it would be larger than MQTT allows: a message grows a little from MQTT 3
     /// to MQTT 5.
     func encode(_ message: MessageView, into buffer: inout ByteBuffer) {
-        self.encode(
-            topic: message.topic,
-            properties: message.properties,
-            payload: message.payload,
-            into: &buffer
-        )
+        self.encode(topic: message.topic, properties: message.properties, payload: message.payload, into: &buffer)
     }
 }

@@ -15,14 +15,14 @@ extension Connection {
 
     @inline(never)
     private func onLongQueue(of session: Session) {
-        guard self.shard.isNearLimit(session) else { return self.progress.pacing.onShortQueue() }
+        guard self.shard.queueLimits.isNearLimit(session) else { return self.progress.pacing.onShortQueue() }
         // Bytes that will be written in this tick count as progress, or a client that was idle would seem stuck.
         let lastTaken: NIODeadline = self.isWritable && self.backlog > 0 ? self.shard.now : self.progress.lastTaken
         let taken: QueuePacing.Amount = (Int(clamping: self.progress.bytes), Int(clamping: self.progress.messages))
         self.progress.pacing.onLongQueue(
             (session.state.queue.byteCount, session.state.queue.waitingCount),
             limit: (self.shard.limits.queuedBytesMax, self.shard.configuration.maximumQueuedMessages),
-            isFull: !self.shard.hasRoom(for: 0, in: session),
+            isFull: !self.shard.queueLimits.hasRoom(for: 0, in: session),
             taken: taken,
             lastTaken: lastTaken,
             now: self.shard.now

@@ -11,12 +11,12 @@ extension Connection {
         let packet = SubscribePacket(id: subscribe.packetID, identifier: subscribe.subscriptionIdentifier)
         var remaining = subscribe.subscriptions
         // The hook gets all filters together. Without a hook, building that list would waste time.
-        if self.hasSubscribeHook {
+        if let access = self.clientAccess, let shell = self.hooks(of: access), shell.hooks.subscribe != nil {
             var requests: [SubscriptionRequest] = []
             requests.reserveCapacity(subscribe.count)
             while let request = self.next(of: &remaining, span, bytes) { requests.append(request) }
             self.clientAccess?.releaseHeld()
-            if !self.runHook(about: requests, packet) { self.subscribe(session, to: requests, packet) }
+            if !shell.runHook(about: requests, packet) { self.subscribe(session, to: requests, packet) }
             return true
         }
         let count = subscribe.count
@@ -61,18 +61,22 @@ extension Connection {
     }
 
     private func finish(_ change: SubscriptionChange, of session: Session, _ packet: SubscribePacket) {
-        let round = self.replay == nil ? nil : self.beginRound(for: change, of: session)
+        let round = self.replay?.beginRound(for: change, of: session)
         guard round != nil || !self.shard.applyAtOnce(change.operations, of: session) else {
             self.respond(packet, change)
             return self.shard.recycle(change)
         }
-        let visibility: RouteVisibility? = self.beginPending(change, of: session)
+        let visibility: RouteVisibility? = self.retained.beginPending(change, of: session)
         self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true, visibility: visibility) {
             let acknowledge = { (replayed: ReplayedValues) in
-                self.endPending(change, of: session)
+                self.retained.endPending(change, of: session)
                 self.respond(packet, change, replayed: replayed)
             }
-            if let round { self.request(round, acknowledge: acknowledge) } else { acknowledge(ReplayedValues()) }
+            if let round {
+                self.replay?.request(round, acknowledge: acknowledge)
+            } else {
+                acknowledge(ReplayedValues())
+            }
         }
     }
 
@@ -92,12 +96,12 @@ extension Connection {
     func onUnsubscribe(_ unsubscribe: UnsubscribeView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) {
         guard let session = self.session else { return }
         var remaining = unsubscribe.filters
-        guard self.clientAccess.flatMap({ self.hooks(of: $0) }) == nil else {
+        if let access = self.clientAccess, let shell = self.hooks(of: access) {
             var requests: [UnsubscriptionRequest] = []
             while let filter = remaining.next(in: span) {
                 requests.append(UnsubscriptionRequest(filter: self.filter(at: filter, in: bytes)))
             }
-            if self.runHook(about: requests, packetID: unsubscribe.packetID, session) { return }
+            if shell.runHook(about: requests, packetID: unsubscribe.packetID, session) { return }
             return self.unsubscribe(session, from: requests, packetID: unsubscribe.packetID)
         }
         let change = self.shard.takeChange()

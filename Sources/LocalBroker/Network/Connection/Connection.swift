@@ -95,7 +95,7 @@ final class Connection: ChannelInboundHandler {
     /// Nil unless live messages may have to wait for retained ones.
     @exclusivity(unchecked) var retainedGate: RetainedGate?
     /// Nil without `--failover-replay`.
-    @exclusivity(unchecked) var replay: ReplayProgress?
+    @exclusivity(unchecked) var replayProgress: ReplayProgress?
     var willGate: WillGate?
 
     init(shard: Shard, listener: ListenerContext) {
@@ -119,6 +119,15 @@ final class Connection: ChannelInboundHandler {
     var remoteAddress: SocketAddress? { self.remote.address }
     var clientAccess: ClientAccess? { self.authorization.access }
     var clientID: String { self.session?.clientID.text ?? self.login?.request.clientID ?? "" }
+
+    // MARK: Features
+
+    var wills: WillGateShell { WillGateShell(connection: self) }
+    var retained: RetainedGateShell { RetainedGateShell(connection: self) }
+    var jobs: WithheldJobs { WithheldJobs(connection: self) }
+    var delay: PublishDelay { PublishDelay(connection: self) }
+    var replay: ReplayShell? { self.replayProgress.map { ReplayShell(connection: self, progress: $0) } }
+    var authentication: LoginShell { LoginShell(connection: self) }
 
     // MARK: ChannelInboundHandler
 
@@ -184,7 +193,7 @@ final class Connection: ChannelInboundHandler {
         if let trace = self.trace { self.continueTrace(trace, received: buffer) }
         let before = self.shard.statistics.messagesReceived
         self.timer.lastReceived = self.shard.now
-        if self.delayed != nil { self.retryDelayedIfAdmitted() }
+        if self.delayed != nil { self.delay.retryDelayedIfAdmitted() }
         self.receive(buffer)
         let messages = self.shard.statistics.messagesReceived &- before
         self.traffic.onRead(bytes: buffer.readableBytes, messages: messages)
@@ -235,11 +244,7 @@ final class Connection: ChannelInboundHandler {
         defer { self.shard.statistics.packetsReceived &+= count }
         do throws(ProtocolError) {
             while !self.isStalled,
-                let frame = try FrameScanner.next(
-                    in: span,
-                    from: at,
-                    maximumPacketSize: self.inbound.packetSizeMax
-                )
+                let frame = try FrameScanner.next(in: span, from: at, maximumPacketSize: self.inbound.packetSizeMax)
             {
                 guard try self.handle(frame, span, bytes) else { return at }
                 count &+= 1
@@ -337,13 +342,13 @@ final class Connection: ChannelInboundHandler {
         self.resetRate()
         session.state.queue.onReconnect()
         PublisherReceipts(shard: self.shard, session: session).onConnected()
-        self.restoreGate(of: session)
+        self.retained.restoreGate(of: session)
         if hasNewRules { self.reauthorizeTopics() } else { self.beginCheckingMessages() }
         if self.version == .v5, !self.isBridgeLink {
             self.connect.receivedLimit =
                 session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }
-        self.beginReplay(for: session)
+        ReplayShell.begin(on: self, for: session)
         OwedReleases(shard: self.shard, session: session).onConnected()
         self.sendOwedReleases()
         if !self.isEnding { self.pump() }
@@ -366,7 +371,7 @@ final class Connection: ChannelInboundHandler {
         self.ending = .ended(notice.reason)
         self.logDisconnected()
         self.noteDisconnected()
-        self.endReplay(of: session)
+        self.replay?.end(of: session)
         self.endSuspension()
         self.session = nil
         self.shard.shared.completedJobs.onClosing(self)
@@ -442,7 +447,7 @@ final class Connection: ChannelInboundHandler {
             return
         }
         if let session = self.session {
-            self.endReplay(of: session)
+            self.replay?.end(of: session)
             self.logDisconnected()
             self.noteDisconnected()
         }

@@ -62,11 +62,7 @@ extension Shard {
     }
 
     @inline(__always)
-    private func add(
-        _ request: SubscriptionRequest,
-        to session: Session,
-        _ change: SubscriptionChange
-    ) -> ReasonCode {
+    private func add(_ request: SubscriptionRequest, to session: Session, _ change: SubscriptionChange) -> ReasonCode {
         let filter = request.filter
         let isShared = request.isShared
         var route = change.route
@@ -97,11 +93,11 @@ extension Shard {
             change.wantsStatus = change.wantsStatus || SystemTopics.isPrefix(of: filter)
         }
         change.operations.append(.subscribe(filter: filter, route))
-        session.wasSubscribed = true
+        session.lifecycle.onRouted()
         if isShared, session.state.isOfflineInGroups {
             change.operations.append(.setOffline(filter: filter, session.subscriberID, true))
         }
-        self.noteSubscribed(session, request.subscription)
+        self.events.noteSubscribed(session, request.subscription)
         return ReasonCode(granted: request.maximumQoS)
     }
 
@@ -174,7 +170,7 @@ extension Shard {
             session.state.subscriptionStarts.remove(filter)
             change.operations.append(.unsubscribe(filter: filter, session.subscriberID))
             self.forgetSubscription(filter, of: session)
-            self.noteUnsubscribed(session, filter)
+            self.events.noteUnsubscribed(session, filter)
         }
         if let share = session.state.shares.number(of: filter), !session.state.queue.holds(share: share) {
             session.state.shares.release(filter)
@@ -293,9 +289,9 @@ extension Shard {
     }
 
     private func awaitStorage(for connection: Connection?) -> StoragePromise {
-        self.skipWriteDelay()
-        guard let connection else { return self.awaitStorage() }
-        return self.awaitStorage(for: connection)
+        self.journal.skipWriteDelay()
+        guard let connection else { return self.journal.awaitStorage() }
+        return self.journal.awaitStorage(for: connection)
     }
 
     /// Calls `body` when everything is stored. A failed write is retried, because SUBACK and UNSUBACK cannot report a

@@ -61,15 +61,3 @@ extension Session {
         return min(seconds, Int((shard.wallMilliseconds - min(self.since, shard.wallMilliseconds)) / 1_000))
     }
 }
-
-extension SessionReconciler {
-    /// Call before removing messages from the middle of a queue. A merge can then no longer recognize the messages
-    /// inherited from the replica by their positions, so this stops tracking them.
-    func willRemoveMessages(of session: Session) {
-        guard let provisional: ProvisionalSession = session.state.provisional, provisional.inherited.count > 0 else {
-            return
-        }
-        session.state.provisional = provisional.inheriting(SessionQueue())
-        self.storeMark(of: session)
-    }
-}

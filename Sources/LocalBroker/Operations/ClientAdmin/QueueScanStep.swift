@@ -60,17 +60,19 @@ final class QueueScanStep {
     private func finish(hasMore: Bool) {
         self.completePart(hasMore: hasMore)
         self.session.connection?.pump()
-        self.shard.afterStorage(ifNeeded: self.part.deleted > 0 && self.isStored) { self.done(.part(self.part)) }
+        self.shard.journal.afterStorage(ifNeeded: self.part.deleted > 0 && self.isStored) {
+            self.done(.part(self.part))
+        }
     }
 
     private func completePart(hasMore: Bool) {
         self.part.next = hasMore ? self.position : nil
-        self.shard.noteDiscarded(
+        self.shard.drops.noteDiscarded(
             self.part.deleted,
             of: self.session,
             self.scan.expiredBy == nil ? .deleted : .messageExpired
         )
-        if self.part.deleted > 0 { self.shard.storeChanges(of: self.session) }
+        if self.part.deleted > 0 { self.shard.journal.storeChanges(of: self.session) }
     }
 
     private func selects(_ entry: SessionQueue.Entry, _ record: RecordView) -> Bool {
@@ -141,7 +143,7 @@ final class QueueScanStep {
 
     private func onDeleted(releasing entries: [SessionQueue.Entry]) {
         guard self.part.deleted > 0 else { return }
-        self.shard.reconciler.willRemoveMessages(of: self.session)
+        self.shard.provisional.willRemoveMessages(of: self.session)
         if self.session.connection == nil, !self.scan.makesRoom { self.session.state.retainedCredit = RetainedCredit() }
         for entry in entries where entry.state == .awaitingReceived || self.session.bridge?.needsRelease() == true {
             OwedReleases(shard: self.shard, session: self.session).insert(entry.packetID)
@@ -170,7 +172,7 @@ final class QueueScanStep {
         read.wantsRecord = { [shares = self.shares, needsRecords = self.scan.needsRecords] in
             needsRecords && shares?.contains($0.share) != false
         }
-        self.shard.read(read)
+        self.shard.journal.read(read)
     }
 
     private func onRead(_ page: [StoredMessage], number: UInt64) {
@@ -206,7 +208,7 @@ extension QueueScanStep: Sendable {}
 extension Session {
     /// Whether no migration, merge or transfer of jobs is using the queue.
     var hasSettledQueue: Bool {
-        self.phase == .present && !self.isMerging && self.sink == nil && self.cutover == nil
+        self.lifecycle.isSettled && self.occasional.sink == nil && self.cutover == nil
             && self.jobsInTransit == nil
     }
 }

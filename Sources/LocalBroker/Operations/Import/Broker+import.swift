@@ -85,7 +85,7 @@ extension Broker {
             throw error.withSettingName
         }
         // The receipt does not wait until QoS 0 messages are stored, so wait for a write on every shard.
-        if self.shared.storage != nil { try await self.awaitEachShard { $0.requireWrite() } }
+        if self.shared.storage != nil { try await self.awaitEachShard { $0.journal.requireWrite() } }
         return outcomes
     }
 
@@ -166,7 +166,7 @@ extension Broker {
                 mailbox.post(
                     .command { shard in
                         body(shard)
-                        shard.whenStored { respond(true) }
+                        shard.journal.whenStored { respond(true) }
                     }
                 )
             }

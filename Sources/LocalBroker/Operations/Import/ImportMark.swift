@@ -21,21 +21,6 @@ enum ImportMark {
         let payload: UInt64 = delivery.message.payload.withUnsafeReadableBytes { StableHash.hash($0) }
         return StableHash.combine(StableHash.hash(head), payload) | 1
     }
-
-    /// The setting that stores an import mark. It has the same name as the setting that marks a provisional session,
-    /// and is distinguished by its number of fields.
-    static func setting(_ mark: UInt64, session number: UInt64, client: ClientID) -> Stored.Setting {
-        Stored.Setting(
-            name: ProvisionalSession.settingName(ofSession: number),
-            value: "0 \(mark) \(StableHash.hash(client.text))"
-        )
-    }
-
-    /// Returns 0 if the value is another kind of mark, or belongs to another client.
-    static func mark(settingValue: String, client: ClientID) -> UInt64 {
-        let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
-        return fields.count == 3 && fields[2] == StableHash.hash(client.text) ? fields[1] : 0
-    }
 }
 
 extension MessageID {

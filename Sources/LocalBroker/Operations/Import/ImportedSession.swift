@@ -68,7 +68,7 @@ extension SessionState {
         guard self.expirySeconds > 0 else { throw .exceeds("max-session-expiry") }
         let remaining: UInt32 = min(imported.remainingSeconds, self.expirySeconds)
         let end: UInt64? = self.expirySeconds == .max ? nil : shared.nowMilliseconds + UInt64(remaining) * 1_000
-        self.offlineDeadlines = OfflineDeadlines(endsAt: end, will: nil, willDueAt: 0)
+        self.occasional.offlineDeadlines = OfflineDeadlines(endsAt: end, will: nil, willDueAt: 0)
         self.isOfflineInGroups = true
         self.needsNoRepeated = true
         for packetID in imported.receivedPacketIDs { _ = self.received.insert(packetID) }
@@ -84,7 +84,7 @@ extension SessionState {
             throw .exceeds("max-queued-bytes")
         }
         self.queue = try SessionQueue(importing: imported.deliveries, shared)
-        self.importMark = ImportMark.of(imported)
+        self.occasional.importMark = ImportMark.of(imported)
     }
 
     private mutating func add(

@@ -16,7 +16,7 @@ struct SessionImport {
     /// The existing session, unless it is being migrated or merged.
     private var existing: Session? {
         guard let location, let session: Session = self.shard.sessions.find(self.clientID, location),
-            session.phase == .present, !session.isMerging
+            session.lifecycle.isSettled
         else { return nil }
         return session
     }
@@ -28,20 +28,21 @@ struct SessionImport {
             return done(self.mode.isDryRun || self.create(state) != nil ? .imported : .exists)
         }
         guard let session: Session = self.existing, session.connection == nil, session.jobsInTransit == nil,
-            session.state.importMark != state.importMark, session.state.importMark != 0 || self.mode.isAuthoritative
+            session.state.occasional.importMark != state.occasional.importMark,
+            session.state.occasional.importMark != 0 || self.mode.isAuthoritative
         else { return done(.exists) }
         guard !self.mode.isDryRun else { return done(.imported) }
-        // While `isMerging` is set, a connecting client waits.
-        session.isMerging = true
-        self.shard.readCompleteTail(of: session) {
+        // During the merge, a connecting client waits.
+        session.lifecycle.beginMerge()
+        self.shard.tails.readAll(of: session) {
             guard session.phase == .present else {
                 self.shard.retire(session, []) { session in
-                    session.isMerging = false
+                    session.lifecycle.endMerge()
                     self.shard.forget(session)
                 }
                 return done(.refused("its previous session has just expired"))
             }
-            session.isMerging = false
+            session.lifecycle.endMerge()
             self.replace(session, with: state)
             done(.imported)
         }
@@ -53,7 +54,7 @@ struct SessionImport {
         guard let location = directory.claimFree(self.clientID, shard: self.shard.index, userName: self.userName) else {
             return nil
         }
-        let session: Session = self.shard.makeSession(self.clientID, location: location, phase: .arriving)
+        let session: Session = self.shard.makeSession(self.clientID, location: location, SessionLifecycle(.arriving))
         self.install(state, in: session)
         return session
     }
@@ -69,7 +70,8 @@ struct SessionImport {
             kept.append(message, qos: entry.qos, retain: entry.retain, subscriptionIdentifier: identifier)
         }
         session.delayedWill = nil
-        (session.willDue, session.endDue) = (.distantFuture, .distantFuture)
+        session.timers.publishWill(at: .distantFuture)
+        session.timers.end(at: .distantFuture)
         self.shard.forgetWill(of: session)
         self.shard.forgetStored(session, hasEnded: false)
         session.state.queue = kept
@@ -97,7 +99,7 @@ struct SessionImport {
             return .refused("this node has no such bridge")
         }
         let all: [ImportedSession.Delivery] = self.imported.deliveries
-        let mark: UInt64? = self.existing?.state.importMark
+        let mark: UInt64? = self.existing?.state.occasional.importMark
         let first: Int = all.lastIndex { ImportMark.of($0) == mark }.map { $0 + 1 } ?? 0
         guard first < all.count || self.location == nil else { return .exists }
         let messages: SessionQueue
@@ -115,9 +117,9 @@ struct SessionImport {
         guard let session: Session = self.existing ?? self.create(self.emptyBridgeState) else {
             return .refused("the bridge is restarting")
         }
-        self.shard.appendAndStore(messages, to: session)
-        session.state.importMark = all.last.map { ImportMark.of($0) } ?? 0
-        self.shard.reconciler.storeMark(of: session)
+        self.shard.tails.appendAndStore(messages, to: session)
+        session.state.occasional.importMark = all.last.map { ImportMark.of($0) } ?? 0
+        self.shard.provisional.storeMark(of: session)
         session.connection?.pump()
         return .appended(all.count - first)
     }
@@ -126,7 +128,7 @@ struct SessionImport {
     private var emptyBridgeState: SessionState {
         var state = SessionState()
         state.expirySeconds = .max
-        state.offlineDeadlines = OfflineDeadlines(endsAt: nil, will: nil, willDueAt: 0)
+        state.occasional.offlineDeadlines = OfflineDeadlines(endsAt: nil, will: nil, willDueAt: 0)
         for packetID in self.imported.receivedPacketIDs { _ = state.received.insert(packetID) }
         return state
     }

@@ -73,7 +73,7 @@ extension Broker {
     package var willCount: UInt64 { self.linkShard.willStore.publishedCount }
 
     /// How many messages a promoted replica has stored since its promotion. Must be read on the link loop.
-    package var storedMessageCount: UInt64 { self.linkShard.journal.messageCount }
+    package var storedMessageCount: UInt64 { self.linkShard.pending.messageCount }
 
     /// The number of a promoted replica's sessions, without those of bridges. Must be read on the link loop.
     package var clientSessionCount: Int { self.linkShard.sessions.values.count { !$0.isBridge } }

@@ -83,10 +83,7 @@ public final class Broker: Sendable {
     ///
     /// - Parameter loadsSessions: false if `loadSessions` follows, before there are peers.
     /// - Throws: `BrokerError` if a file or the storage cannot be used.
-    package static func make(
-        configuration: BrokerConfiguration,
-        loadsSessions: Bool = true
-    ) async throws -> Broker {
+    package static func make(configuration: BrokerConfiguration, loadsSessions: Bool = true) async throws -> Broker {
         do {
             return try await Self.load(configuration, loadsSessions: loadsSessions)
         } catch {
@@ -362,7 +359,7 @@ public final class Broker: Sendable {
             shard.shared.clientEvents.reportMissed(shard.shared)
             shard.delivery.publishLocal()
             shard.delivery.deliverFanOuts(until: .distantFuture)
-            shard.submitJournal()
+            shard.journal.submit()
         }
     }
 
@@ -392,12 +389,12 @@ public final class Broker: Sendable {
         if let storage = self.storage {
             // After two rounds, each shard has received what the others posted and has submitted it to storage.
             for _ in 0..<2 {
-                for shard in self.shards { await self.onLoop(shard) { $0.submitJournal() } }
+                for shard in self.shards { await self.onLoop(shard) { $0.journal.submit() } }
             }
             storage.host.close()
             await storage.task.value
         }
-        for shard in self.shards { await self.onLoop(shard) { $0.submitEvents() } }
+        for shard in self.shards { await self.onLoop(shard) { $0.events.submit() } }
         self.shared.events.finish()
         self.shared.requests.close()
         do {

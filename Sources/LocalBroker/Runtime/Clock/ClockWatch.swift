@@ -52,24 +52,17 @@ extension Shard {
         // Both clocks are read afresh, because after a long tick the cached time would look like a clock step.
         let now = self.eventLoop.now
         let monotonic = self.shared.clock.milliseconds(at: now)
-        let reading = ClockReading(
-            boot: self.shared.boot,
-            uptime: now,
-            wallMilliseconds: self.shared.wallClock()
-        )
+        let reading = ClockReading(boot: self.shared.boot, uptime: now, wallMilliseconds: self.shared.wallClock())
         let outcome = self.clock.check(reading)
         if let step = outcome.step {
-            self.logger.notice(
-                "system clock changed",
-                metadata: ["by": "\(step / 1_000) s"]
-            )
+            self.logger.notice("system clock changed", metadata: ["by": "\(step / 1_000) s"])
         }
-        guard let date: UInt64 = self.reviewDowntime(date: reading.wallMilliseconds, monotonicMilliseconds: monotonic)
+        guard let date: UInt64 = self.downtime.review(date: reading.wallMilliseconds, monotonicMilliseconds: monotonic)
         else {
             return
         }
         let setting: Stored.Setting = StoredClock(reading, date: date, monotonicMilliseconds: monotonic).setting
         self.shared.storage?.includeInNextWrite(setting)
-        if outcome.isStoringDue { self.store(.put(.setting(setting))) }
+        if outcome.isStoringDue { self.journal.store(.put(.setting(setting))) }
     }
 }

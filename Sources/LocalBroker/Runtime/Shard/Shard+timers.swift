@@ -5,7 +5,7 @@ extension Shard {
     enum Timer {
         case connection(UInt64)
         /// The delayed will or the expiry of an offline session.
-        case session(token: UInt64, disconnects: UInt64, slot: UInt32)
+        case session(token: UInt64, generation: UInt64, slot: UInt32)
     }
 
     private static let timersPerTurn: Int = 512
@@ -48,16 +48,17 @@ extension Shard {
     private func look(at timer: Timer) {
         switch timer {
         case .connection(let id): self.connections[id]?.onTimer()
-        case .session(let token, let disconnects, let slot):
-            guard let session = self.session(inSlot: slot, token: token, disconnects: disconnects) else { return }
+        case .session(let token, let generation, let slot):
+            guard let session = self.session(inSlot: slot, token: token, generation: generation) else { return }
             self.onTimer(of: session)
         }
     }
 
     /// The session that a timer was set for, if its client has stayed offline since then.
-    private func session(inSlot slot: UInt32, token: UInt64, disconnects: UInt64) -> Session? {
+    private func session(inSlot slot: UInt32, token: UInt64, generation: UInt64) -> Session? {
         guard let session = self.sessions[slot: slot], session.location.token == token, session.connection == nil,
-            session.phase == .present, session.disconnects == disconnects, self.sessions[session.clientID] === session
+            session.phase == .present, session.timers.generation == generation,
+            self.sessions[session.clientID] === session
         else { return nil }
         return session
     }
@@ -68,7 +69,7 @@ extension Shard {
         self.purgeRetained()
         self.watchClocks()
         self.wills.renewContested()
-        self.releaseOverdueAcknowledgements()
+        self.confirmations.releaseOverdueAcknowledgements()
         self.shared.storageFault.update(isFailing: self.shared.storage?.isFailing == true, now: self.now)
         self.shared.pressure.onSecond()
         self.shared.connectedSubscribers.review(self.shared)

@@ -84,17 +84,22 @@ final class Shard {
     private(set) lazy var retainedCatchUp = RetainedCatchUp(self)
     private(set) lazy var reconciler: SessionReconciler = SessionReconciler(self)
     @exclusivity(unchecked) var recentAcknowledgements: RecentAcknowledgements = RecentAcknowledgements()
+    var journal: ShardJournal { ShardJournal(shard: self) }
+    var confirmations: PeerConfirmations { PeerConfirmations(shard: self) }
+    var tails: QueueTails { QueueTails(shard: self) }
+    var queueLimits: QueueLimits { QueueLimits(shard: self) }
+    var events: ShardEvents { ShardEvents(shard: self) }
+    var drops: DropReporter { DropReporter(shard: self) }
+    var downtime: DowntimeReview { DowntimeReview(shard: self) }
+    var provisional: ProvisionalSessions { ProvisionalSessions(shard: self) }
     var migration: SessionMigration { SessionMigration(shard: self) }
-    /// Changes still to be stored.
-    @exclusivity(unchecked) var journal = ShardJournal()
+    @exclusivity(unchecked) var pending: PendingWrites = PendingWrites()
     var willStore: WillStore
     /// The outbox that was loaded from storage. The link shard holds it until the cluster takes it over.
     var loadedOutbox: StoredOutbox?
     @exclusivity(unchecked) var peerPromises = PeerPromises()
-    /// This tick's events, for the application's event streams.
-    @exclusivity(unchecked) var newEvents: [BrokerEvent] = []
-    /// Sessions that have lost messages within the last second.
-    var droppingSessions: [Session] = []
+    @exclusivity(unchecked) var eventBatch: ShardEvents.Batch = ShardEvents.Batch()
+    var recentDrops: DropReporter.Recent = DropReporter.Recent()
     let retainedPublishers: RetainedPublishers
     @exclusivity(unchecked) var clock: ShardClock
 
@@ -174,8 +179,8 @@ final class Shard {
         self.delivery.deliverFanOuts(until: .distantFuture)
         for connection in Array(self.connections.values) { connection.disconnect(.serverShuttingDown) }
         if self.shared.storage == nil { self.publishDelayedWills() }
-        self.flushDiscards()
-        self.submitJournal()
+        self.drops.flush()
+        self.journal.submit()
     }
 
     // MARK: The tick
@@ -215,15 +220,15 @@ final class Shard {
     private func endTick() {
         self.tick = .scheduled
         self.delivery.tickWork = 0
-        self.submitEvents()
+        self.events.submit()
         self.delivery.postCrossShardBuffers()
         self.flushes.flushOutlets()
-        self.acknowledgeDelivered()
+        self.journal.acknowledgeDelivered()
         self.flushes.flushOverdue()
         self.flushes.flushDirty()
         self.continueFanOut()
-        self.submitJournal()
-        self.requestPeerPromise()
+        self.journal.submit()
+        self.confirmations.request()
         if self.flushes.hasLate { self.flushes.flushLate(until: self.turnEnd(), on: self.eventLoop) }
         if self.isInTable, self.delivery.touchedBuffers == 0 {
             self.isInTable = false

@@ -5,6 +5,16 @@ import Support
 
 /// Authorisation of a connected client.
 extension Connection {
+    /// The result of checking a message before it is routed.
+    enum Permission {
+        /// The message is published.
+        case passes
+        /// The packet is handled again later.
+        case waits
+        /// The message was refused, or the hook has taken it over.
+        case isTaken
+    }
+
     /// Decides what happens to a message from a client that is subject to rules or hooks. Called before the message is
     /// stored or acknowledged.
     func permission(
@@ -15,7 +25,7 @@ extension Connection {
     ) -> Permission {
         let hooks = self.hooks(of: access)
         if let hooks, hooks.isRunning {
-            self.holdBack(behind: hooks)
+            hooks.holdBack()
             return .waits
         }
         if access.hasRules {
@@ -23,7 +33,7 @@ extension Connection {
             guard permission == .passes else { return permission }
         }
         var permission = Permission.passes
-        if let hooks { permission = self.review(message, packet, session, hooks, access) }
+        if let hooks { permission = hooks.review(message, packet, session) }
         if permission != .waits { access.releaseHeld() }
         self.authorization.onMessageChecked(isHookBusy: hooks?.isBusy == true)
         return permission
@@ -33,7 +43,7 @@ extension Connection {
         _ message: MessageView,
         _ packet: PublishedPacket,
         _ access: ClientAccess,
-        _ hooks: ClientHooks?
+        _ hooks: HookShell?
     ) -> Permission {
         let ruling = access.ruleDecision(
             topic: message.topic,
@@ -43,7 +53,7 @@ extension Connection {
         )
         if ruling == .allowed { return .passes }
         if let hooks, hooks.isBusy {
-            self.holdBack(behind: hooks)
+            hooks.holdBack()
             return .waits
         }
         guard ruling == .denied else {
@@ -99,7 +109,7 @@ extension Connection {
         self.shard.statistics.subscriptionsDenied += 1
         let text: String = String(decoding: filter, as: UTF8.self).logged
         self.log(.info, "client is not authorized to subscribe to '\(text)'")
-        self.shard.notify(.subscriptionRefused(filter: text), of: self.clientID)
+        self.shard.events.notify(.subscriptionRefused(filter: text), of: self.clientID)
         return false
     }
 

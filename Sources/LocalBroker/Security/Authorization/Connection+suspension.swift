@@ -96,9 +96,9 @@ extension Shard {
     /// Removes a session from the share groups of `filters`, because the messages that these groups assign to it would
     /// be lost. The session rejoins any other group from which it was suspended.
     func suspendShares(_ filters: Set<FilterKey>, of session: Session) {
-        guard !filters.isEmpty || !session.state.suspendedShares.isEmpty else { return }
+        guard !filters.isEmpty || !session.state.occasional.suspendedShares.isEmpty else { return }
         var operations: [RouteOperation] = filters.map { .unsubscribe(filter: $0.bytes, session.subscriberID) }
-        for filter in exchange(&session.state.suspendedShares, with: filters).subtracting(filters) {
+        for filter in exchange(&session.state.occasional.suspendedShares, with: filters).subtracting(filters) {
             guard let held: HeldSubscription = session.state.subscriptions[filter],
                 let share: UInt16 = session.state.shares.number(of: filter.bytes)
             else { continue }

@@ -10,7 +10,7 @@ extension Broker {
         guard self.shared.access.restrictions.add(restrictions) else { return false }
         if self.storage != nil {
             let shard = self.shards[Shard.linkShard]
-            shard.eventLoop.execute { shard.value.store(.put(.setting(self.restrictions.setting))) }
+            shard.eventLoop.execute { shard.value.journal.store(.put(.setting(self.restrictions.setting))) }
         }
         if self.lacksRestrictions { self.endOpenAccess() }
         return true

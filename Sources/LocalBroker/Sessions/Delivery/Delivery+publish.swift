@@ -30,7 +30,7 @@ extension Delivery {
         if message.retain, scope != .status, !self.retain(&message, from: source, publisher: publisher, &context) {
             // A client or the application can publish the message again, so it is refused completely. Nobody would
             // repeat a will or a QoS 0 message, and a bridge would retry forever, so those are delivered.
-            if publisher?.isApplication == true
+            if publisher?.lifecycle.origin == .application
                 || message.qos != .atMostOnce && source != nil && publisher?.isBridge != true
             {
                 outcome.isTaken = false
@@ -54,11 +54,11 @@ extension Delivery {
         } else if scope == .everyone {
             self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)
         }
-        self.shard.notePublished(message, by: publisher, scope)
+        self.shard.events.notePublished(message, by: publisher, scope)
         self.shard.enterTable()
         self.reader.match(topic: message.topic, into: &self.matches)
         guard !self.matches.isEmpty else {
-            self.shard.noteUnrouted(message, by: publisher, scope)
+            self.shard.events.noteUnrouted(message, by: publisher, scope)
             // A retained message goes to peers even without subscribers, and their links may be full.
             outcome.conclude(context, source: source)
             return outcome
@@ -95,7 +95,8 @@ extension Delivery {
     ) -> Bool {
         context.awaits.storage = self.shared.storage != nil
         self.shard.retainedPublishers.add(publisher, to: &message)
-        let isOwn: Bool = context.scope == .everyone && (message.id.isWill || publisher?.isApplication == true)
+        let isOwn: Bool =
+            context.scope == .everyone && (message.id.isWill || publisher?.lifecycle.origin == .application)
         var writer: AcceptedConnection? = isOwn && message.id.isWill ? message.id.connection : nil
         if let source, let publisher, source.epoch != 0 {
             writer = AcceptedConnection(publisher.clientID, epoch: source.epoch)
@@ -247,9 +248,9 @@ extension Delivery {
             // Only a client's QoS 1 message may be deferred. Any other must be stored atomically with a receipt, a link
             // position or a deletion.
             if message.qos == .atLeastOnce, context.isFromClient {
-                self.shard.journal.confirmingShards |= bit
+                self.shard.pending.confirmingShards |= bit
             } else {
-                self.shard.journal.awaitedShards |= bit
+                self.shard.pending.awaitedShards |= bit
             }
         }
         // Stall the publisher here, because a request from the other shard would arrive only after many more messages
@@ -293,7 +294,7 @@ extension Delivery {
     ) {
         if receiver.isAwaited {
             context.awaits.peers = true
-            self.shard.awaitPeer(receiver)
+            self.shard.confirmations.awaitPeer(receiver)
         }
         if self.shared.congestedPeers.isAny,
             receiver.kind == .allPeers || self.shared.congestedPeers.contains(receiver.slot)

@@ -33,7 +33,7 @@ extension Delivery {
             // message could otherwise arrive twice.
             if receiver.qos == .atMostOnce, message.isRedirected { return }
             if self.shouldSkip(message, session) {
-                session.heldRedirections?.add(message, receiver)
+                session.occasional.heldRedirections?.add(message, receiver)
                 return
             }
         }
@@ -44,7 +44,9 @@ extension Delivery {
             return
         }
         // An imported session has already received the other broker's retained messages, or has them in its queue.
-        if message.stamp != 0, session.state.importMark != 0, !session.isBridge, message.isImportedValue() { return }
+        if message.stamp != 0, session.state.occasional.importMark != 0, !session.isBridge, message.isImportedValue() {
+            return
+        }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
         if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce, !session.hasBeenSent(message.id) {
             self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
@@ -60,7 +62,7 @@ extension Delivery {
         if session.followsReplay {
             if message.id.stream == session.lastDelivered.stream, message.id.sequence > session.lastDelivered.sequence {
                 session.lastDelivered.sequence = message.id.sequence
-            } else if session.connection?.interceptForReplay(message, receiver, retain: retain, session) == true {
+            } else if session.connection?.replay?.intercept(message, receiver, retain: retain, session) == true {
                 return
             }
         }
@@ -89,7 +91,7 @@ extension Delivery {
         if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing,
             message.bodyCount < SharedPayload.bytesMin
         {
-            if session.followsReplay { connection.noteSendingForReplay(message.id, retain: false) }
+            if session.followsReplay { connection.replay?.noteSending(message.id, retain: false) }
             self.template.withBytes(of: message, version: connection.version) {
                 connection.send(encoded: $0, of: message)
             }
@@ -122,16 +124,11 @@ extension Delivery {
         guard receiver.share == 0 else { return false }
         let isPersistent: Bool = session.state.expirySeconds > 0 || session.state.storedNumber != 0
         guard isPersistent, receiver.qos != .atMostOnce else {
-            if connection.holdAtGate(message, receiver, retain: retain, session, &context) { return true }
+            if connection.retained.hold(message, receiver, retain: retain, session, &context) { return true }
             return receiver.qos == .atMostOnce
-                && connection.holdBehindWills(
-                    message,
-                    retain: retain,
-                    identifier: receiver.subscriptionIdentifier,
-                    session
-                )
+                && connection.wills.hold(message, retain: retain, identifier: receiver.subscriptionIdentifier, session)
         }
-        connection.queueRetained(before: message, for: session)
+        connection.retained.queueRetained(before: message, for: session)
         return false
     }
 
@@ -198,12 +195,15 @@ extension Delivery {
         let size = message.payload.count
         if let queue = BridgeQueue(session, shard: self.shard) {
             guard queue.makeRoom(for: message) else { return }
-        } else if !self.shard.hasRoom(for: size, in: session), !self.shard.discardExpired(for: size, in: session) {
+        } else if !self.shard.queueLimits.hasRoom(for: size, in: session),
+            !self.shard.queueLimits.discardExpired(for: size, in: session)
+        {
             if qos != .atMostOnce { self.shard.pressure.watch(session, receiving: message) }
             let mayExceed: Bool =
                 qos != .atMostOnce
-                && (self.shard.findsRoom(for: size, in: session) || self.shard.pressure.allowsExcess(in: session))
-            guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }
+                && (self.shard.queueLimits.findsRoom(for: size, in: session)
+                    || self.shard.pressure.allowsExcess(in: session))
+            guard mayExceed || self.shard.queueLimits.makeRoom(for: size, in: session) else { return }
         }
         if share != 0, qos != .atMostOnce, let cutover: MigrationCutover = session.cutover, cutover.side == .arriving {
             self.shard.migration.protectShare(message, share, of: session, cutover)
@@ -214,8 +214,8 @@ extension Delivery {
         if session.state.hasLedger, message.id.isPresent, share == 0, qos != .atMostOnce {
             self.shard.reconciler.queued.insert(message.id, in: session)
         }
-        if session.state.storedNumber != 0, self.shard.continuesInTail(session, size: message.bodyCount) {
-            self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
+        if session.state.storedNumber != 0, self.shard.tails.continuesInTail(session, size: message.bodyCount) {
+            self.shard.tails.enqueue(message, for: session, qos, retain, subscriptionIdentifier, share)
         } else if self.sendImmediately(message, to: session, qos, retain, subscriptionIdentifier, share, &context) {
             return
         } else {
@@ -229,17 +229,17 @@ extension Delivery {
                 keepsOrigin: true
             )
             if session.state.storedNumber != 0 {
-                self.shard.storeLastDelivery(message, of: session)
+                self.shard.journal.storeLastDelivery(message, of: session)
             } else if session.phase == .arriving, session.cutover == nil, self.shared.storage != nil {
                 // A session that is migrating (`cutover`) is exempt, because its source keeps it until it is stored
                 // here.
-                self.shard.journal.arriving.insert(session.slot)
+                self.shard.pending.arriving.insert(session.slot)
             }
         }
         guard let connection = session.connection else { return }
         connection.pump()
         guard !session.isBridge else { return }
-        if message.id.isWill { connection.closeWillGate(of: session) }
+        if message.id.isWill { connection.wills.closeGate(of: session) }
         if session.state.queue.waitingCount > 0 { self.noteStuck() }
         self.applyBackpressure(for: session, connection, after: message, &context)
     }
@@ -281,7 +281,7 @@ extension Delivery {
         guard connection.canSendAtOnce(message, header, of: session) else { return false }
         let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session)
         connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
-        if number != 0 { self.shard.storeLastDelivery(message, of: session) }
+        if number != 0 { self.shard.journal.storeLastDelivery(message, of: session) }
         if !session.isBridge { self.applyBackpressure(for: session, connection, after: message, &context) }
         return true
     }

@@ -34,11 +34,7 @@ extension Delivery {
         }
     }
 
-    private func choose(
-        _ members: ShareMembers,
-        ofGroup number: UInt32,
-        _ request: ShareChooser.Request
-    ) -> Route? {
+    private func choose(_ members: ShareMembers, ofGroup number: UInt32, _ request: ShareChooser.Request) -> Route? {
         self.shareChooser.choose(
             members,
             ofGroup: number,
@@ -128,7 +124,7 @@ extension Delivery {
             if !hasMember, session.cutover != nil {
                 NamedGroups.append(message, forGroup: filter, key: request.key, to: &unassigned)
             } else if !hasMember, message.qos != .atMostOnce {
-                self.shard.noteDiscarded(of: session, .groupEnded)
+                self.shard.drops.noteDiscarded(of: session, .groupEnded)
             }
             self.forwardShares(message, key: request.key, hops: 0, &context)
         }
@@ -170,12 +166,7 @@ extension Delivery {
 
     /// Sends the current message to the peers that were chosen for groups, one copy each. That copy names the groups,
     /// and is only for their members. Ordinary subscribers get a separate copy, at their own QoS.
-    func forwardShares(
-        _ message: MessageView,
-        key: UInt32,
-        hops: UInt8,
-        _ context: inout PublishContext
-    ) {
+    func forwardShares(_ message: MessageView, key: UInt32, hops: UInt8, _ context: inout PublishContext) {
         guard !self.remoteShares.isEmpty else { return }
         var shares = self.remoteShares
         self.remoteShares.removeAll(keepingCapacity: true)

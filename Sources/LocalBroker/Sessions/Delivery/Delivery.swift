@@ -166,7 +166,7 @@ final class Delivery {
         guard message.sharedPayload == nil else { return self.storedNumber(ofShared: message, for: session) }
         if self.storedMessage == 0 { self.record = nil }
         if self.storedMessage <= session.state.queue.lastMessage {
-            self.storedMessage = self.shard.nextMessage(behind: session.state.queue.lastMessage)
+            self.storedMessage = self.shard.journal.nextMessage(behind: session.state.queue.lastMessage)
         }
         return self.storedMessage
     }
@@ -231,7 +231,7 @@ final class Delivery {
     }
 
     func postCrossShardBuffers() {
-        let tied = self.shard.takeTie()
+        let tied = self.shard.journal.takeTie()
         while self.touchedBuffers != 0 {
             let target = self.touchedBuffers.trailingZeroBitCount
             self.touchedBuffers &= self.touchedBuffers - 1

@@ -24,10 +24,10 @@ final class RetainedPublishers {
         if let session, session.isBridge {
             return self.setPublisher(session.clientID.text, userName: nil, of: &message)
         }
-        if let session, session.isApplication, session.clientID.text == MessageView.importer {
+        if let session, session.lifecycle.origin == .application, session.clientID.text == MessageView.importer {
             return self.setPublisher(MessageView.importSource, userName: nil, of: &message)
         }
-        guard access.configuration.checksRetainedSource, let session, !session.isApplication,
+        guard access.configuration.checksRetainedSource, let session, session.lifecycle.origin != .application,
             session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.configuration.mayGrant
         else { return }
         var name: String = session.clientID.text

@@ -129,7 +129,7 @@ extension Shard {
                 nowMilliseconds: self.nowMilliseconds
             )
         }
-        if outcome == .stored, store === self.shared.retained { self.noteRetained(message.topic) }
+        if outcome == .stored, store === self.shared.retained { self.events.noteRetained(message.topic) }
         if outcome == .stored, self.shared.storage != nil, store === self.shared.retained {
             if message.expiry != 0 {
                 record.clear()
@@ -141,14 +141,14 @@ extension Shard {
                 stamp: message.stamp
             )
             if message.qos == .atMostOnce {
-                self.storeInBackground(.put(.retained(value)))
+                self.journal.storeInBackground(.put(.retained(value)))
             } else {
-                self.store(.put(.retained(value)))
+                self.journal.store(.put(.retained(value)))
             }
         } else if outcome == .superseded, message.qos != .atMostOnce, self.shared.storage != nil {
             // The message is acknowledged because a newer value replaces it, so that value must be stored first. If it
             // has QoS 0, its write may still be postponed.
-            self.requireWrite()
+            self.journal.requireWrite()
         }
         return outcome
     }
@@ -167,7 +167,7 @@ extension Shard {
         self.shared.retained.purge(nowMilliseconds: self.nowMilliseconds)
         guard self.shared.storage != nil else { return }
         for removal in self.shared.retained.takeRemovals() {
-            self.storeInBackground(.deleteRetained(topic: removal.topic, stamp: removal.stamp.rawValue))
+            self.journal.storeInBackground(.deleteRetained(topic: removal.topic, stamp: removal.stamp.rawValue))
         }
     }
 }

@@ -44,9 +44,9 @@ extension Connection {
         self.whileReplaying {
             if let queue = BridgeQueue(session, shard: self.shard) { return queue.queueRetained(through: self) }
             // A failover replay comes first, because its messages may be older than the retained ones.
-            if let progress = self.replay, !self.pumpReplay(progress, to: session) { return }
+            if self.replay?.pump(to: session) == false { return }
             self.sendRetainedChunks(to: session)
-            self.updateGate(of: session)
+            self.retained.updateGate(of: session)
         }
     }
 
@@ -79,13 +79,14 @@ extension Connection {
         }
         let queued: Int = session.state.queue.byteCount
         return replay.options.qos == 0 || queued == 0
-            || queued <= RetainedDelivery.queuedBytesMax && self.shard.hasRoom(for: entry.recordCount, in: session)
+            || queued <= RetainedDelivery.queuedBytesMax
+                && self.shard.queueLimits.hasRoom(for: entry.recordCount, in: session)
     }
 
     private func pumpAfterWrite() {
         let records: RecentRecords = self.shard.recentRecords
         guard records.wait(self.id, { [weak self] in self?.pump() }) else { return }
-        self.shard.afterStorage(ifNeeded: true) { records.onWritten() }
+        self.shard.journal.afterStorage(ifNeeded: true) { records.onWritten() }
     }
 
     private func sendRetainedChunks(to session: Session) {
@@ -110,7 +111,7 @@ extension Connection {
                     subscriptionIdentifier: identifier,
                     &context
                 )
-                self.closeGateBehindQueue(of: session)
+                self.retained.closeGateBehindQueue(of: session)
             }
             self.shard.advanceReplay(of: session, to: next)
         }

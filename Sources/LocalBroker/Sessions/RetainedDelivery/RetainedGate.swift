@@ -35,21 +35,21 @@ final class RetainedGate {
     /// Estimated memory for an element of `firstUpdates`, without its topic.
     private static let updateBytes: Int = 64
 
-    private(set) var pending: CircularBuffer<Pending> = CircularBuffer(initialCapacity: 2)
+    fileprivate var pending: CircularBuffer<Pending> = CircularBuffer(initialCapacity: 2)
     /// How many elements of `pending` pause the queue, and how many hold messages.
     private var pausingCount: Int = 0
     private var holdingCount: Int = 0
     /// The value of `ReceiverProgress.messages` by which all queued retained messages have been sent.
-    var opensAt: UInt64 = 0
+    fileprivate var opensAt: UInt64 = 0
     /// The gate is full, so for the rest of the replay live messages pass instead of being dropped.
-    var hasOverflowed: Bool = false
+    fileprivate var hasOverflowed: Bool = false
     /// Set if the client's permissions have changed while messages were held.
     var filter: ReadFilter?
     private var byteCongestion = Congestion()
     private var messageCongestion = Congestion()
-    private(set) var byteCount: Int = 0
+    fileprivate var byteCount: Int = 0
     /// The number of QoS 1 and 2 messages held.
-    private(set) var reliableCount: Int = 0
+    fileprivate var reliableCount: Int = 0
     private var messages: SessionQueue = SessionQueue()
     /// For each topic, the position of the first held message that replaced its retained message.
     /// It needs no exclusivity checks, because no other code runs while it changes.
@@ -57,12 +57,12 @@ final class RetainedGate {
 
     var isEmpty: Bool { self.byteCount == 0 }
     var pausesQueue: Bool { self.pausingCount > 0 }
-    var awaitsSubAck: Bool { self.holdingCount > 0 }
+    fileprivate var awaitsSubAck: Bool { self.holdingCount > 0 }
 
-    func add(_ pending: Pending) { self.pending.append(pending) }
+    fileprivate func add(_ pending: Pending) { self.pending.append(pending) }
 
     /// Removes subscriptions whose SUBACK is being sent. They are normally the oldest ones.
-    func remove(_ change: SubscriptionChange) -> Pending? {
+    fileprivate func remove(_ change: SubscriptionChange) -> Pending? {
         guard let index = self.pending.firstIndex(where: { $0.change === change }) else { return nil }
         let removed = self.pending.remove(at: index)
         if removed.pausesQueue { self.pausingCount -= 1 }
@@ -70,12 +70,12 @@ final class RetainedGate {
         return removed
     }
 
-    func pauseQueue(for pending: Pending) {
+    fileprivate func pauseQueue(for pending: Pending) {
         if !exchange(&pending.pausesQueue, with: true) { self.pausingCount += 1 }
     }
 
     /// Keeps the gate closed until the pending subscriptions that match the message have been acknowledged.
-    func awaitSubAck(for message: MessageView) {
+    fileprivate func awaitSubAck(for message: MessageView) {
         for pending in self.pending where !pending.holdsMessages && pending.matches(message) {
             pending.holdsMessages = true
             self.holdingCount += 1
@@ -83,7 +83,12 @@ final class RetainedGate {
     }
 
     /// Whether the held messages call for backpressure.
-    func slowsPublishers(_ progress: ReceiverProgress, countMax: Int, bytesMax: Int, now: NIODeadline) -> Bool {
+    fileprivate func slowsPublishers(
+        _ progress: ReceiverProgress,
+        countMax: Int,
+        bytesMax: Int,
+        now: NIODeadline
+    ) -> Bool {
         let hasManyBytes: Bool = self.byteCongestion.update(
             backlog: self.byteCount,
             limit: bytesMax,
@@ -101,7 +106,7 @@ final class RetainedGate {
         return hasManyBytes || hasManyMessages
     }
 
-    func hold(_ message: MessageView, qos: QoS, retain: Bool, subscriptionIdentifier: UInt32) {
+    fileprivate func hold(_ message: MessageView, qos: QoS, retain: Bool, subscriptionIdentifier: UInt32) {
         if message.retain {
             let topic: [UInt8] = [UInt8](message.topic)
             if self.firstUpdates[topic] == nil {
@@ -150,5 +155,158 @@ final class RouteVisibility: Sendable {
 
     func onPublished() {
         self.flag.store(true, ordering: .releasing)
+    }
+}
+
+/// Keeps live messages behind the retained messages of a new subscription.
+struct RetainedGateShell {
+    let connection: Connection
+
+    private var shard: Shard { self.connection.shard }
+
+    private func requireGate(for session: Session) -> RetainedGate {
+        let gate: RetainedGate = self.connection.retainedGate ?? RetainedGate()
+        self.connection.retainedGate = gate
+        session.mayBeReplaying = true
+        return gate
+    }
+
+    /// Makes live messages wait for everything that is in the session's queue now.
+    func closeGateBehindQueue(of session: Session) {
+        guard session.state.queue.hasUnsent else { return }
+        let count: Int = session.state.queue.waitingCount + session.state.queue.unfinishedCount
+        self.requireGate(for: session).opensAt = self.connection.progress.messages + UInt64(count)
+    }
+
+    /// Closes the gate if a resumed session has retained messages in its queue.
+    func restoreGate(of session: Session) {
+        guard !session.isBridge else { return }
+        self.connection.wills.restoreGate(of: session)
+        if session.state.retainedCredit.count > 0 || session.state.queue.entries.contains(where: { $0.retain }) {
+            self.closeGateBehindQueue(of: session)
+        }
+    }
+
+    // MARK: Before SUBACK
+
+    /// Registers subscriptions whose SUBACK must wait. `endPending` must follow.
+    ///
+    /// - Returns: nil if they have no retained messages to wait for.
+    func beginPending(_ change: SubscriptionChange, of session: Session) -> RouteVisibility? {
+        guard !session.isBridge else { return nil }
+        guard !change.retained.isEmpty, change.wantsStatus || !self.shard.shared.retained.isEmpty else { return nil }
+        let routes: RouteVisibility = RouteVisibility()
+        self.requireGate(for: session).add(RetainedGate.Pending(change: change, routes: routes))
+        return routes
+    }
+
+    func endPending(_ change: SubscriptionChange, of session: Session) {
+        guard let gate = self.connection.retainedGate, let pending = gate.remove(change) else { return }
+        if pending.pausesQueue, !gate.pausesQueue { session.window = self.connection.connect.window }
+    }
+
+    /// Queues the retained messages that must precede a live message that is about to be queued.
+    func queueRetained(before message: MessageView, for session: Session) {
+        self.shard.queueRetained(for: session)
+        guard let gate = self.connection.retainedGate else { return }
+        // Reading the store before publishers see the routes could miss an update.
+        for pending in gate.pending where pending.routes.isPublished && pending.matches(message) {
+            let change: SubscriptionChange = pending.change
+            let waiting: Int = session.state.queue.waitingCount
+            self.shard.expectRetained(change, of: session)
+            change.retained.removeAll()
+            self.shard.queueRetained(for: session)
+            guard session.state.queue.waitingCount > waiting || !session.state.retained.isEmpty else { continue }
+            // Some clients install their message handler only when SUBACK arrives.
+            gate.pauseQueue(for: pending)
+            session.window = 0
+        }
+    }
+
+    // MARK: Holding and releasing
+
+    private func isClosed(_ gate: RetainedGate, _ session: Session) -> Bool {
+        !session.state.retained.isEmpty
+            || (self.connection.progress.messages < gate.opensAt && session.state.queue.hasUnsent)
+            || gate.awaitsSubAck
+    }
+
+    /// - Returns: false if the caller must deliver the message now.
+    func hold(
+        _ message: MessageView,
+        _ receiver: CrossShardBuffer.Receiver,
+        retain: Bool,
+        _ session: Session,
+        _ context: inout PublishContext
+    ) -> Bool {
+        guard let gate = self.connection.retainedGate, !gate.hasOverflowed else { return false }
+        gate.awaitSubAck(for: message)
+        guard !gate.isEmpty || self.isClosed(gate, session) else { return false }
+        let countMax: Int = self.shard.configuration.maximumQueuedMessages
+        let bytesMax: Int = self.shard.limits.queuedBytesMax
+        // The gate holds at most half of each limit, so that the queue has room for the messages when they are
+        // released.
+        guard gate.reliableCount < countMax / 2, gate.byteCount + message.payload.count < bytesMax / 2 else {
+            gate.hasOverflowed = true
+            self.connection.whileReplaying { self.releaseMessages(of: gate, to: session) }
+            return false
+        }
+        gate.hold(message, qos: receiver.qos, retain: retain, subscriptionIdentifier: receiver.subscriptionIdentifier)
+        if gate.slowsPublishers(self.connection.progress, countMax: countMax, bytesMax: bytesMax, now: self.shard.now) {
+            context.stall = .slowConsumer
+        }
+        return true
+    }
+
+    /// Closes the gate while retained messages remain, and releases its messages after the last one.
+    func updateGate(of session: Session) {
+        guard session.state.retained.isEmpty else {
+            _ = self.requireGate(for: session)
+            return
+        }
+        if let gate = self.connection.retainedGate {
+            guard !self.isClosed(gate, session) else { return }
+            self.releaseMessages(of: gate, to: session)
+            guard gate.pending.isEmpty else { return }
+        }
+        self.connection.retainedGate = nil
+        session.state.retainedCredit = RetainedCredit()
+        session.mayBeReplaying = self.connection.willGate != nil
+    }
+
+    private func releaseMessages(of gate: RetainedGate, to session: Session) {
+        guard !gate.isEmpty else { return }
+        let filter: ReadFilter? = gate.filter.take()
+        var context = PublishContext()
+        gate.takeMessages().forEachWaiting { entry, record in
+            guard let message = MessageRecord.read(record), filter?.allows(message.topic) != false else { return }
+            if entry.qos == .atMostOnce,
+                self.connection.wills.hold(
+                    message,
+                    retain: entry.retain,
+                    identifier: entry.subscriptionIdentifier,
+                    session
+                )
+            {
+                return
+            }
+            if entry.qos == .atMostOnce, !self.connection.delivery.queuesAtMostOnce(session) {
+                return self.connection.send(
+                    message,
+                    retain: entry.retain,
+                    subscriptionIdentifier: entry.subscriptionIdentifier
+                )
+            }
+            self.connection.delivery.beginMessage()
+            self.connection.delivery.enqueue(
+                message,
+                for: session,
+                qos: entry.qos,
+                retain: entry.retain,
+                subscriptionIdentifier: entry.subscriptionIdentifier,
+                &context
+            )
+        }
+        self.connection.delivery.beginMessage()
     }
 }

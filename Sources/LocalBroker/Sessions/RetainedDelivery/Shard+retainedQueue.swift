@@ -57,12 +57,12 @@ extension Shard {
             self.advanceReplay(of: session, to: chunk.next)
         }
         guard !messages.isEmpty else { return }
-        self.appendAndStore(messages, to: session)
+        self.tails.appendAndStore(messages, to: session)
         if let connection = session.connection {
-            connection.closeGateBehindQueue(of: session)
+            connection.retained.closeGateBehindQueue(of: session)
             if !connection.isDirty { self.markDirty(connection) }
         } else if session.phase == .present {
-            self.shrinkQueue(of: session)
+            self.tails.shrinkQueue(of: session)
         }
     }
 

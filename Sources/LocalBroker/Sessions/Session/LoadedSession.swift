@@ -142,11 +142,3 @@ struct LoadedSession: Sendable {
         return isOver ? nil : end
     }
 }
-
-/// Where a `Session` object comes from. Resuming or migrating a session creates a new one.
-enum SessionOrigin: Sendable {
-    case created
-    /// Loaded from storage. The client was connected when the last process ended.
-    case loadedConnected
-    case loadedOffline
-}

@@ -76,7 +76,7 @@ struct PublisherReceipts {
     private func removeReceipt(_ packetID: UInt16) {
         self.session.state.failedPrimary?.removeReceipt(packetID)
         _ = self.session.state.unconfirmed.remove(packetID)
-        if self.session.state.received.remove(packetID) { self.shard.forgetReceipt(packetID, of: self.session) }
+        if self.session.state.received.remove(packetID) { self.shard.journal.forgetReceipt(packetID, of: self.session) }
     }
 
     // MARK: Storage
@@ -96,7 +96,7 @@ struct PublisherReceipts {
         let number = self.session.state.storedNumber
         guard number != 0 else { return }
         for group in self.session.state.fingerprints?.groups ?? [] {
-            self.shard.store(.delete(.setting(StoredFingerprints.name(session: number, group: group))))
+            self.shard.journal.store(.delete(.setting(StoredFingerprints.name(session: number, group: group))))
         }
     }
 
@@ -109,13 +109,13 @@ struct PublisherReceipts {
     private func scheduleStoring() {
         guard !self.session.hasUnstoredFingerprints, self.session.state.fingerprints?.hasChanges == true else { return }
         self.session.hasUnstoredFingerprints = true
-        self.shard.journal.dirtyFingerprints.append(self.session)
+        self.shard.pending.dirtyFingerprints.append(self.session)
         self.shard.beginTick()
     }
 
     private func store(_ group: UInt16) {
         let number = self.session.state.storedNumber
         guard number != 0, let fingerprints = self.session.state.fingerprints else { return }
-        self.shard.store(StoredFingerprints.change(session: number, group: group, of: fingerprints))
+        self.shard.journal.store(StoredFingerprints.change(session: number, group: group, of: fingerprints))
     }
 }

@@ -29,7 +29,7 @@ struct SessionState: Sendable {
     var filterBytes = 0
     var shares = ShareNumbers()
     /// The session was provisional until the current connection resumed it, so its epoch is stored
-    /// (`LoadedEpoch.setting`).
+    /// (`SessionMark`).
     var hasResumeMark: Bool = false
     /// How many seconds the session outlives its connection; `UInt32.max` if it never expires. [MQTT-3.1.2-23]
     var expirySeconds: UInt32 = 0
@@ -79,36 +79,22 @@ struct SessionState: Sendable {
     }
 }
 
-/// A client's session. Owned by the event loop of the shard that holds it.
+/// A client's session. Owned by the event loop of the shard that holds it. `SessionLifecycle` has its states, and
+/// `violatedInvariant` the rules between its fields.
 ///
 /// Its size determines how many offline sessions a node can hold. Here and in `SessionState`, flags therefore fill the
 /// padding after other fields, and large fields that are usually empty are `OnDemand`.
 final class Session {
-    enum Phase {
-        /// The session's state is in transit from another shard or node. Messages are queued, and the connection waits
-        /// for CONNACK.
-        case arriving
-        /// The session's state is complete. CONNACK waits until the will is stored and replicated, and earlier wills
-        /// are delivered.
-        case joining
-        case present
-        /// The session is ending, or moving to another shard or node. Messages are queued and move with it.
-        case departing
-    }
-
     // The fields that every delivery uses, kept close together. See `Connection`.
 
-    var phase: Phase
+    /// Needs no exclusivity check, because its methods touch nothing else.
+    @exclusivity(unchecked) var lifecycle: SessionLifecycle
     /// Whether this is the local session of one of this cluster's bridges.
     let isBridge: Bool
     /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
     /// needs no exclusivity check, because every access is a single load or store.
     @exclusivity(unchecked) var mayBeReplaying: Bool = true
-    /// `followsReplay` is set if the connection subscribes to topics of `--failover-replay`. `lastDelivered` is the
-    /// last message of the current stream that the connection was given. Every access is a single load or store.
-    @exclusivity(unchecked) var followsReplay: Bool = false
-    /// It is here only because it fits the padding.
-    var timerReach = TimerReach()
+    /// The last message of the current stream that the connection was given. Every access is a single load or store.
     @exclusivity(unchecked) var lastDelivered: MessageID = .absent
     /// The client's connection; nil while it is offline. Every access is a single load or store.
     @exclusivity(unchecked) var connection: Connection?
@@ -126,90 +112,97 @@ final class Session {
     @exclusivity(unchecked) var roundTrip: RoundTripEstimate = RoundTripEstimate()
     /// Nothing is sent until `JobDispatcher` has moved the jobs that the client may no longer read.
     @exclusivity(unchecked) var pausesForJobs: Bool = false
-    /// Routes have referred to the session's slot, so a delivery may still be in transit after they are removed.
-    @exclusivity(unchecked) var wasSubscribed = false
+    /// The connection subscribes to topics of `--failover-replay`. Every access is a single load or store.
+    @exclusivity(unchecked) var followsReplay: Bool = false
     var isReadingTail = false
     let slot: UInt32
     @exclusivity(unchecked) var state = SessionState()
 
-    // All other fields.
+    // All other fields. Those below a folder's name are changed only in that folder. Their flags come first, to fill
+    // the padding.
 
     let clientID: ClientID
     let location: SessionShardMap.Location
-    /// The session is a subscription of the application, and its messages go here.
-    var feed: FeedOutlet?
-    /// Set if `isBridge` and the session has a slot.
-    var bridge: BridgeSession?
+    var timers: OfflineTimers = OfflineTimers()
     /// The listener of the last connection; nil if the session was restored or has migrated since.
     var listener: ListenerContext?
     /// The last connection's will, during its Will Delay Interval. [MQTT-3.1.3-9]
     @OnDemand var delayedWill: StoredWill?
-    /// When the delayed will would be due if it were not postponed because its client's node may still be alive. If the
-    /// client connects here after that time, the will is published at once.
-    var heldWillDue = NIODeadline.distantFuture
     var storedWill = WillStore.Record()
-    /// The client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
-    var mayLackWill: Bool = false
-    /// The session came from another node and is not stored here yet.
-    var isUnstored = false
-    /// The session has just received its stored number, so none of its messages are stored yet.
-    var isNumberedOnArrival: Bool = false
-    /// Another copy of the session is being claimed from another node, to be merged into this one.
-    var isMerging = false
-    var origin: SessionOrigin = .created
-    /// A copy from another node was merged into the session, which shows that the copy had not ended.
-    var hasMergedCopy: Bool = false
+    var timerReach = TimerReach()
+    /// Decides which messages the session accepts while it migrates between nodes.
+    var cutover: MigrationCutover?
+    /// When the client connected or disconnected, in milliseconds since the Unix epoch.
+    var since: UInt64 = 0
+    /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
+    var deliveriesInFlight: Set<MessageID> = []
+    @OnDemand var occasional: Occasional
+    /// The hash of the client ID, by which other nodes identify the client as a publisher.
+    private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
+
+    // MARK: FlowControl/Limits
+
     /// Whether the last search had evidence of expiring messages in the queue. It is false for a search that is only a
     /// precaution, as after a restart.
     var expectsExpired: Bool = false
-    /// Counts lost connections, so that a timer set for an earlier loss can be ignored.
-    var disconnects: UInt64 = 0
-    /// When the delayed will is due, and when the session expires if its client stays offline.
-    var willDue = NIODeadline.distantFuture
-    var endDue = NIODeadline.distantFuture
-    /// The hash of the client ID, by which other nodes identify the client as a publisher.
-    private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
+
+    // MARK: Clustering/Reconciliation
+
+    /// The changes to the session's history are to be stored with the shard's next submission.
+    var isHistoryDirty: Bool = false
+
+    // MARK: Sessions/ShareGroups
+
     /// `isWatchedMember` is set while `BusyMemberWatch` polls this member. `hasUnofferedJobs` is set until the watch
     /// has told `JobDispatcher` of the member's latest job.
     var isWatchedMember: Bool = false
     var hasUnofferedJobs: Bool = false
-    /// The session only represents the application as a publisher, and has no slot.
-    var isApplication = false
-    /// The session's slot may be given to another session.
-    var isSlotFree = false
-    /// The changes to the session's history are to be stored with the shard's next submission.
-    var isHistoryDirty: Bool = false
-    /// The session is in `ShardJournal.dirtyFingerprints`.
+
+    // MARK: Sessions/Session
+
+    /// The session is in `PendingWrites.dirtyFingerprints`.
     var hasUnstoredFingerprints: Bool = false
-    /// Decides which messages the session accepts while it migrates between nodes.
-    var cutover: MigrationCutover?
+    /// The client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
+    var mayLackWill: Bool = false
+    /// Set if `isBridge` and the session has a slot.
+    var bridge: BridgeSession?
+    /// When the client disconnected, by the broker's clock, which a change of the date does not affect; 0 while it is
+    /// connected.
+    var disconnectedAt: UInt64 = 0
+
+    // MARK: Embedding/InProcess
+
+    /// The session is a subscription of the application, and its messages go here.
+    var feed: FeedOutlet?
+
+    // MARK: Sessions/RetainedDelivery
+
+    /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
+    var replaySerial: UInt64 = 0
+
+    // MARK: Clustering/Reconciliation
+
     /// Until this time, the node that the session has migrated from may still have it on disk.
     var sourceSyncedAt: NIODeadline = .distantPast
-    /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
-    var deliveriesInFlight: Set<MessageID> = []
     /// The identities of recently queued messages, maintained by `QueuedIdentities`.
     var queuedIDs = NumberRuns()
     /// How much of the shard's budget for histories the session uses.
     var historyWeight: Int = 0
+
+    // MARK: Sessions/ShareGroups
+
     /// The calls to make when other members have the jobs that are being transferred; nil if there is no transfer.
     var jobsInTransit: [() -> Void]?
-    /// When the client connected or disconnected, in milliseconds since the Unix epoch.
-    var since: UInt64 = 0
-    /// When the client disconnected, by the broker's clock, which a change of the date does not affect; 0 while it is
-    /// connected.
-    var disconnectedAt: UInt64 = 0
-    /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
-    var replaySerial: UInt64 = 0
-    @OnDemand var occasional: Occasional
 
-    init(clientID: ClientID, slot: UInt32, location: SessionShardMap.Location, phase: Phase) {
+    init(clientID: ClientID, slot: UInt32, location: SessionShardMap.Location, _ lifecycle: SessionLifecycle) {
         self.clientID = clientID
         self.slot = slot
         self.location = location
-        self.phase = phase
+        self.lifecycle = lifecycle
         self.isBridge = clientID.isBridge
     }
 
+    var phase: SessionLifecycle.Phase { self.lifecycle.phase }
     var subscriberID: SubscriberID { SubscriberID(shard: UInt16(self.location.shard), slot: self.slot, kind: .session) }
 }
 

@@ -37,9 +37,9 @@ final class SessionTable {
     func reserveCapacity(_ count: Int) { self.byClient.reserveCapacity(count) }
 
     /// Creates a session in a free slot. It can be found by its client ID only after `makeCurrent`.
-    func create(_ clientID: ClientID, location: SessionShardMap.Location, phase: Session.Phase) -> Session {
+    func create(_ clientID: ClientID, location: SessionShardMap.Location, _ lifecycle: SessionLifecycle) -> Session {
         let slot: UInt32 = self.freeSlots.popLast() ?? UInt32(self.slots.count)
-        let session = Session(clientID: clientID, slot: slot, location: location, phase: phase)
+        let session = Session(clientID: clientID, slot: slot, location: location, lifecycle)
         if Int(slot) == self.slots.count { self.slots.append(session) } else { self.slots[Int(slot)] = session }
         if session.isBridge { self.bridges.append(session) }
         for listing in self.listings { listing.newSessions.append(session) }
@@ -58,7 +58,7 @@ final class SessionTable {
         self.superseded[session.location.token] = nil
         if self.byClient[session.clientID] === session { self.byClient[session.clientID] = nil }
         self.byClient.shrinkIfSparse()
-        for shardTransfer in exchange(&session.heldShardTransfers, with: []) { shardTransfer.reply(nil) }
+        for shardTransfer in exchange(&session.occasional.heldShardTransfers, with: []) { shardTransfer.reply(nil) }
     }
 
     func remove(_ session: Session) {
@@ -66,10 +66,7 @@ final class SessionTable {
         if session.isBridge { self.bridges.removeAll { $0 === session } }
         // Routes of the copy that is being merged may still refer to this slot. `remove` is called again after the
         // merge.
-        if !session.isMerging, !session.isSlotFree {
-            session.isSlotFree = true
-            self.freeSlots.append(session.slot)
-        }
+        if session.lifecycle.releaseSlot() { self.freeSlots.append(session.slot) }
         self.hide(session)
     }
 

@@ -37,13 +37,13 @@ extension Shard {
         guard let receipts = session.state.openReceipts else { return self.putConfirmation(of: session) }
         let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
         let mailbox = self.shared.mailboxes[self.index]
-        let disconnects = session.disconnects
+        let generation = session.timers.generation
         receipts.whenDone { areConfirmed in
             guard areConfirmed else { return }
             mailbox.post(
                 .command { shard in
                     let session = bound.value
-                    guard session.phase == .present, session.connection == nil, session.disconnects == disconnects,
+                    guard session.phase == .present, session.connection == nil, session.timers.generation == generation,
                         session.state.received.count > 0, !shard.isStopping
                     else { return }
                     session.state.openReceipts = nil
@@ -55,7 +55,7 @@ extension Shard {
 
     private func putConfirmation(of session: Session) {
         session.state.isConfirmationStored = true
-        self.store(
+        self.journal.store(
             .put(.receipt(Stored.Receipt(session: session.state.storedNumber, packetID: Self.confirmationID)))
         )
     }
@@ -64,7 +64,7 @@ extension Shard {
     func forgetConfirmation(of session: Session) {
         guard session.state.isConfirmationStored else { return }
         session.state.isConfirmationStored = false
-        self.store(.delete(.receipt(session: session.state.storedNumber, packetID: Self.confirmationID)))
+        self.journal.store(.delete(.receipt(session: session.state.storedNumber, packetID: Self.confirmationID)))
     }
 
     /// Calls `body`, on this loop, when all messages of a session's receipts are stored and confirmed by the peers, or
@@ -84,8 +84,8 @@ extension Shard {
     /// memory.
     private func whenMessagesAreStored(of session: Session, _ body: @escaping () -> Void) {
         guard self.shared.storage != nil else { return body() }
-        self.requireWrite()
-        let promise: StoragePromise = self.awaitStorage()
+        self.journal.requireWrite()
+        let promise: StoragePromise = self.journal.awaitStorage()
         promise.afterwards.append {
             if promise.outcome != .stored || promise.isPartial {
                 RecoveryBranch.unstoredReceiptsStayBehind.mark()

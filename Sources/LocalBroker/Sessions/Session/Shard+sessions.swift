@@ -30,25 +30,22 @@ extension Shard {
                 isClaiming: self.migration.sessionClaims(for: connection) != nil
             )
         else {
-            connection.refuse(
-                .notAuthorized,
-                "client refused: the session for this client ID belongs to another user"
-            )
+            connection.refuse(.notAuthorized, "client refused: the session for this client ID belongs to another user")
             return
         }
         guard let previous else {
             guard self.migration.sessionClaims(for: connection) == nil else {
-                let session = self.makeSession(request.clientID, location: location, phase: .arriving)
+                let session = self.makeSession(request.clientID, location: location, SessionLifecycle(.arriving))
                 return self.migration.claimElsewhere(session, connection, request, isPresent: false)
             }
             self.limitSessions(connection, &request)
-            let session = self.makeSession(request.clientID, location: location, phase: .arriving)
+            let session = self.makeSession(request.clientID, location: location, SessionLifecycle(.arriving))
             self.onArrived(session, connection, request, isPresent: false, nil)
             return
         }
         // The request goes through the mailbox even if this shard has the session, so that requests are served in
         // order.
-        let session = self.makeSession(request.clientID, location: location, phase: .arriving)
+        let session = self.makeSession(request.clientID, location: location, SessionLifecycle(.arriving))
         let bound = NIOLoopBound(
             (connection: connection, session: session, request: request),
             eventLoop: self.eventLoop
@@ -72,35 +69,35 @@ extension Shard {
         self.shared.mailboxes[previous.shard].post(.command { $0.transferSession(shardTransfer) })
     }
 
-    func makeSession(_ clientID: ClientID, location: SessionShardMap.Location, phase: Session.Phase) -> Session {
-        let session = self.makeInSlot(clientID, location: location, phase: phase)
+    func makeSession(_ clientID: ClientID, location: SessionShardMap.Location, _ lifecycle: SessionLifecycle) -> Session
+    {
+        let session = self.makeInSlot(clientID, location: location, lifecycle)
         self.sessions.makeCurrent(session)
         return session
     }
 
     /// Creates a session that cannot be found by its client ID, because it will move to another slot.
     func makeTransient(_ clientID: ClientID) -> Session {
-        self.makeInSlot(clientID, location: SessionShardMap.Location(shard: self.index, token: 0), phase: .arriving)
+        self.makeInSlot(
+            clientID,
+            location: SessionShardMap.Location(shard: self.index, token: 0),
+            SessionLifecycle(.arriving)
+        )
     }
 
     private func makeInSlot(
         _ clientID: ClientID,
         location: SessionShardMap.Location,
-        phase: Session.Phase
+        _ lifecycle: SessionLifecycle
     ) -> Session {
-        let session: Session = self.sessions.create(clientID, location: location, phase: phase)
+        let session: Session = self.sessions.create(clientID, location: location, lifecycle)
         session.since = self.shared.wallClock()
         if session.isBridge { session.bridge = BridgeSession(clientID, registry: self.shared.bridges) }
         return session
     }
 
     /// Continues CONNECT with the state from the session's previous shard; nil if the old session has ended.
-    private func arrive(
-        _ state: SessionState?,
-        session: Session,
-        connection: Connection,
-        _ request: SessionRequest
-    ) {
+    private func arrive(_ state: SessionState?, session: Session, connection: Connection, _ request: SessionRequest) {
         self.migration.adopt(state ?? SessionState(), into: session)
         self.migration.claimElsewhere(session, connection, request, isPresent: state != nil)
     }
@@ -145,7 +142,7 @@ extension Shard {
         if exchange(&session.state.expirySeconds, with: request.expirySeconds) != request.expirySeconds {
             // The deadlines apply again if the client disconnects before CONNACK, and must fit the new interval.
             let end: UInt64 = self.nowMilliseconds + UInt64(request.expirySeconds) * 1_000
-            session.state.offlineDeadlines = session.state.offlineDeadlines?.ending(at: end)
+            session.state.occasional.offlineDeadlines = session.state.occasional.offlineDeadlines?.ending(at: end)
         }
         session.state.userName = request.userName.map { UserName($0) }
         // A new session needs retransmitted messages only if it may replace an old session that could not be found.
@@ -170,8 +167,8 @@ extension Shard {
         self.wills.identify(connection, of: session)
         if let will = connection.will { self.storeWill(will, of: session) }
         if isPresent { self.migration.awaitReplica(of: session) }
-        session.phase = .joining
-        self.onArrivalStored(session)
+        session.lifecycle.join()
+        self.journal.onArrivalStored(session)
         let finish: () -> Void = {
             self.settle(session, onTaken) {
                 guard connection.isOpen else {
@@ -181,7 +178,7 @@ extension Shard {
                     self.forgetWill(of: session)
                     return self.keepOffline(session, isKnown: isPresent)
                 }
-                session.state.offlineDeadlines = nil
+                session.state.occasional.offlineDeadlines = nil
                 session.connection = connection
                 session.delayedWill = nil
                 self.setOfflineInGroups(session, false)
@@ -201,11 +198,11 @@ extension Shard {
 
     /// Makes the session present, runs `body`, and then resumes the requests that have waited for the session.
     private func settle(_ session: Session, _ onTaken: (@Sendable () -> Void)?, _ body: () -> Void) {
-        session.phase = .present
+        session.lifecycle.settle()
         self.shared.directory.settle(session.clientID, location: session.location)
         body()
-        self.onArrivalStored(session)
-        if let onTaken { self.whenStored(session, onTaken) }
+        self.journal.onArrivalStored(session)
+        if let onTaken { self.journal.whenStored(session, onTaken) }
         self.resume(heldShardTransfersOf: session)
     }
 
@@ -222,13 +219,13 @@ extension Shard {
             self.beginTick()
             body()
         }
-        self.whenStored(resume)
+        self.journal.whenStored(resume)
         self.eventLoop.assumeIsolated().scheduleTask(in: Self.storageTimeout, resume)
     }
 
     func resume(heldShardTransfersOf session: Session) {
-        let held = session.heldShardTransfers
-        session.heldShardTransfers = []
+        let held = session.occasional.heldShardTransfers
+        session.occasional.heldShardTransfers = []
         for shardTransfer in held { self.transferSession(shardTransfer) }
     }
 
@@ -243,12 +240,12 @@ extension Shard {
         if case .application(let action) = request.requester, session.phase == .present {
             return self.perform(action, on: session)
         }
-        self.reconciler.endIfObsolete(session)
+        self.provisional.endIfObsolete(session)
         // A closed connection is still attached while its last messages are being authorized, or it awaits its turn.
         let isFinishing: Bool = request.isForLocalClient && session.connection?.isEnding == true
-        guard session.phase == .present, !session.isMerging, !isFinishing, session.jobsInTransit == nil else {
-            session.heldShardTransfers.append(request)
-            if request.isForLocalClient, let onWanted = session.onWanted.take() { onWanted() }
+        guard session.lifecycle.isSettled, !isFinishing, session.jobsInTransit == nil else {
+            session.occasional.heldShardTransfers.append(request)
+            if request.isForLocalClient, let onWanted = session.occasional.onWanted.take() { onWanted() }
             return
         }
         var request = request
@@ -272,27 +269,27 @@ extension Shard {
         let discardReason: DiscardReason? = self.reasonToDiscard(session, for: request)
         request.discards = request.discards || discardReason != nil
         // The client of a provisional session may still be connected to its own node.
-        let staysPostponed: Bool = request.isTransfer && (session.state.provisional?.willPostponedSeconds ?? 0) > 0
+        let staysPostponed: Bool = request.isTransfer && session.state.willPostponedSeconds > 0
         let ends = request.discards || session.state.expirySeconds == 0 && !staysPostponed
         if let connection = session.connection {
-            connection.noteUnfinishedJob(of: session)
+            connection.jobs.noteUnfinishedJob(of: session)
             session.connection = nil
             connection.onTakenOver(session, continues: !ends, by: request.requester)
-        } else if ends || session.heldWillDue <= self.now && !staysPostponed {
+        } else if ends || session.timers.heldWillDue <= self.now && !staysPostponed {
             if session.state.provisional != nil, session.delayedWill != nil {
                 self.shared.reconciliation.releasedWills.add(1, ordering: .relaxed)
             }
             self.publishWill(ofEnding: session)
         }
-        if !ends, session.disconnectedAt != 0 || session.endDue < .distantFuture || session.delayedWill != nil {
-            if !staysPostponed { session.willDue = min(session.willDue, session.heldWillDue) }
-            session.state.offlineDeadlines = self.migration.offlineDeadlines(of: session)
+        if !ends, session.disconnectedAt != 0 || session.timers.endDue < .distantFuture || session.delayedWill != nil {
+            if !staysPostponed { session.timers.endWillPostponement() }
+            session.state.occasional.offlineDeadlines = self.migration.offlineDeadlines(of: session)
         }
         session.delayedWill = nil
         self.forgetWill(of: session)
         if !ends { self.retainedCatchUp.onDeparting(session) }
         if ends, let reason: DiscardReason = request.discards ? discardReason : .sessionExpired {
-            self.noteDiscardedQueue(of: session, reason)
+            self.drops.noteDiscardedQueue(of: session, reason)
         }
         self.relinquish(session, request, ends: ends)
     }
@@ -313,7 +310,7 @@ extension Shard {
 
     /// Retargets or removes the session's routes, and replies once no message can arrive by the old ones.
     private func relinquish(_ session: Session, _ request: ShardTransferRequest, ends: Bool) {
-        session.phase = .departing
+        session.lifecycle.depart()
         let from = session.subscriberID
         if !ends { self.shared.laggingPeers.follow(from: from, to: request.target) }
         let operations = session.state.subscriptions.keys.map { filter -> RouteOperation in
@@ -328,24 +325,24 @@ extension Shard {
             movedThrough = replicated.lastMessage(of: session.clientID)
             session.state.queue.forgetShares(through: movedThrough)
         } else if isStoredEnd, request.discards, !request.isTransfer {
-            self.reconciler.onCleanStart(of: session.clientID)
+            self.provisional.onCleanStart(of: session.clientID)
         }
-        if ends { self.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
+        if ends { self.events.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
         if ends, !OrphanedJobs(shard: self).areOrphaned(by: session) { self.forgetStored(session) }
         // The events must be reported before the client gets CONNACK elsewhere.
-        self.submitEvents()
+        self.events.submit()
         self.retire(session, operations) { session in
             let reply: () -> Void = {
                 // Reply only when the end is stored: after a crash the session must not come back.
-                self.afterStorage(ifNeeded: isStoredEnd) {
+                self.journal.afterStorage(ifNeeded: isStoredEnd) {
                     self.noteBridgeTransfer(of: session, isPending: !ends)
                     request.reply(ends ? nil : session.state)
                     self.forget(session)
                 }
             }
-            self.storeChanges(of: session)
+            self.journal.storeChanges(of: session)
             guard !ends else { return self.reassignJobs(of: session, after: movedThrough, reply) }
-            self.leaveStored(session, to: Int(request.target.shard))
+            self.journal.leaveStored(session, to: Int(request.target.shard))
             reply()
         }
     }
@@ -366,21 +363,21 @@ extension Shard {
     ///   - done: called when the session has been removed completely.
     func end(_ session: Session, _ ending: SessionEnding?, then done: @escaping () -> Void = {}) {
         if let ending {
-            self.noteEnded(session, ending)
-            self.noteDiscardedQueue(of: session, DiscardReason(ending))
+            self.events.noteEnded(session, ending)
+            self.drops.noteDiscardedQueue(of: session, DiscardReason(ending))
         }
         // The events must be reported before the client can connect to another shard without involving this one.
-        self.submitEvents()
+        self.events.submit()
         self.publishWill(ofEnding: session)
         let isStoredEnd = session.state.storedNumber != 0
         if !OrphanedJobs(shard: self).areOrphaned(by: session) { self.forgetStored(session) }
         // If the session was stored, a client that reconnects waits until its deletion is stored too.
         if !isStoredEnd { self.shared.directory.release(session.clientID, location: session.location) }
-        session.phase = .departing
+        session.lifecycle.depart()
         let from = session.subscriberID
         self.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) { session in
             self.reassignJobs(of: session) {
-                self.afterStorage(ifNeeded: isStoredEnd) {
+                self.journal.afterStorage(ifNeeded: isStoredEnd) {
                     self.shared.directory.release(session.clientID, location: session.location)
                     self.forget(session)
                     done()
@@ -404,7 +401,7 @@ extension Shard {
                 }
             )
         }
-        if !session.wasSubscribed {
+        if !session.lifecycle.hadRoutes {
             finish()
         } else {
             // Wait for the routes even if there are no operations. A message may still use routes that were removed
@@ -422,9 +419,9 @@ extension Shard {
 
     /// Keeps or ends the session of a client that has disconnected, and publishes or delays its will.
     func onDisconnected(_ session: Session, will: StoredWill?) {
-        session.connection?.noteUnfinishedJob(of: session)
+        session.connection?.jobs.noteUnfinishedJob(of: session)
         session.connection = nil
-        session.disconnects += 1
+        session.timers.invalidate()
         session.since = self.shared.wallClock()
         let expiry = session.state.expirySeconds
         self.publishOrDelay(will, of: session)
@@ -434,10 +431,10 @@ extension Shard {
         }
         self.storeSession(session, disconnectedAt: self.nowMilliseconds)
         self.storeConfirmation(of: session)
-        self.shrinkQueue(of: session)
+        self.tails.shrinkQueue(of: session)
         session.state.releaseEmptyBuffers()
         self.setOfflineInGroups(session, true)
-        if expiry != .max { session.endDue = self.due(afterSeconds: expiry) }
+        if expiry != .max { session.timers.end(at: self.due(afterSeconds: expiry)) }
         self.scheduleTimer(of: session)
     }
 
@@ -458,12 +455,11 @@ extension Shard {
             RecoveryBranch.willWaitsForRoutes.mark()
             return self.scheduleTimer(of: session)
         }
-        if self.now >= min(session.endDue, session.willDue), (session.state.provisional?.willPostponedSeconds ?? 0) > 0
-        {
+        if self.now >= session.timers.nextDue, session.state.willPostponedSeconds > 0 {
             session.delayedWill?.id.markPresumed()
         }
-        if self.now >= session.endDue { self.reconciler.extendIfAwaited(session) }
-        if self.now >= session.endDue {
+        if self.now >= session.timers.endDue { self.provisional.extendIfAwaited(session) }
+        if self.now >= session.timers.endDue {
             self.statistics.sessionsExpired += 1
             self.end(session, .expired)
             return
@@ -479,10 +475,10 @@ extension Shard {
             self.onRulesChanged(for: session)
             self.jobs.review(session)
         }
-        let due = min(session.endDue, session.willDue)
+        let due = session.timers.nextDue
         guard due < .distantFuture else { return }
         self.schedule(
-            .session(token: session.location.token, disconnects: session.disconnects, slot: session.slot),
+            .session(token: session.location.token, generation: session.timers.generation, slot: session.slot),
             at: session.timerReach.next(until: due, now: self.now)
         )
     }

@@ -18,12 +18,12 @@ extension Shard {
         }
         if session.state.storedNumber == 0 {
             session.state.storedNumber = self.shared.makeSessionNumber()
-            session.isNumberedOnArrival = session.isUnstored
+            session.lifecycle.onNumbered()
         }
-        if disconnectedAt != 0, session.state.hasResumeMark { self.reconciler.deleteMark(of: session) }
-        self.reconciler.storeMark(of: session)
+        if disconnectedAt != 0, session.state.hasResumeMark { self.provisional.deleteMark(of: session) }
+        self.provisional.storeMark(of: session)
         self.storeIdentifiers(of: session)
-        self.store(
+        self.journal.store(
             .put(
                 .session(
                     Stored.Session(
@@ -48,18 +48,18 @@ extension Shard {
             range: IdentifierRange(containing: session.state.queue.lastPacketID),
             possiblySent: max(unreceived, isOffline ? 0 : session.connection?.connect.window ?? session.window)
         )
-        self.store(.put(.setting(identifiers.setting(ofSession: session.state.storedNumber))))
+        self.journal.store(.put(.setting(identifiers.setting(ofSession: session.state.storedNumber))))
     }
 
     /// Deletes the settings that storage has for a session: its marks, history, fingerprints, owed releases and
     /// identifier range.
     func deleteExchanges(of session: Session) {
-        self.reconciler.deleteMark(of: session)
+        self.provisional.deleteMark(of: session)
         self.reconciler.histories.deleteRows(of: session)
         PublisherReceipts(shard: self, session: session).deleteAllStored()
         OwedReleases(shard: self, session: session).deleteAllStored()
         guard session.state.queue.staysInRange else { return }
-        self.store(.delete(.setting(StoredIdentifiers.name(session: session.state.storedNumber))))
+        self.journal.store(.delete(.setting(StoredIdentifiers.name(session: session.state.storedNumber))))
     }
 
     /// Removes a session from the storage.
@@ -67,13 +67,13 @@ extension Shard {
     /// - Parameter hasEnded: false if the session continues elsewhere.
     func forgetStored(_ session: Session, hasEnded: Bool = true) {
         guard session.state.storedNumber != 0 else { return }
-        if hasEnded { self.reconciler.onEnded(session, storedAs: session.state.storedNumber) }
+        if hasEnded { self.provisional.onEnded(session, storedAs: session.state.storedNumber) }
         self.deleteExchanges(of: session)
-        self.storeChanges(of: session)
+        self.journal.storeChanges(of: session)
         for message in session.state.queue.storedMessages {
-            self.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
+            self.journal.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
         }
-        self.store(session.state.queue.endOfSession(session.state.storedNumber))
+        self.journal.store(session.state.queue.endOfSession(session.state.storedNumber))
         session.state.queue.forgetNumbers()
         session.state.storedNumber = 0
         session.state.isConfirmationStored = false
@@ -91,7 +91,7 @@ extension Shard {
         if held.options.qos == 2, !session.isBridge, !exchange(&session.state.queue.staysInRange, with: true) {
             self.storeIdentifiers(of: session)
         }
-        self.store(
+        self.journal.store(
             .put(
                 .subscription(
                     Stored.Subscription(
@@ -110,20 +110,20 @@ extension Shard {
     func forgetSubscription(_ filter: [UInt8], of session: Session) {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.onUnsubscribed(filter, of: session)
-        self.store(.delete(.subscription(session: session.state.storedNumber, filter: filter)))
+        self.journal.store(.delete(.subscription(session: session.state.storedNumber, filter: filter)))
     }
 
     /// Installs a session that an earlier process has stored. The caller starts its timer.
     ///
     /// - Returns: the session's routes.
     func adopt(_ loaded: LoadedSession, location: SessionShardMap.Location) -> [RouteOperation] {
-        let session = self.makeSession(loaded.clientID, location: location, phase: .present)
+        let lifecycle = SessionLifecycle(.present, origin: loaded.wasConnected ? .loadedConnected : .loadedOffline)
+        let session = self.makeSession(loaded.clientID, location: location, lifecycle)
         session.state = loaded.state
-        session.origin = loaded.wasConnected ? .loadedConnected : .loadedOffline
         session.lacksEarlier(self.shared)
         session.disconnectedAt = loaded.disconnectedAt
         session.since = self.wallTime(ago: self.nowMilliseconds - min(loaded.disconnectedAt, self.nowMilliseconds))
-        session.wasSubscribed = !loaded.state.subscriptions.isEmpty
+        if !loaded.state.subscriptions.isEmpty { session.lifecycle.onRouted() }
         session.state.isOfflineInGroups = true
         if let promotion = self.shared.configuration.promotion {
             let replicated = loaded.state.unconfirmed.all
@@ -134,17 +134,25 @@ extension Shard {
             self.delivery.replicatedShares?.add(loaded.state, of: loaded.clientID)
         }
         self.reconciler.onLoaded(session, identifiers: loaded.identifiers)
-        if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }
+        if let endsAt = loaded.endsAt { session.timers.end(at: self.due(at: endsAt)) }
         if session.state.awaitsOriginal {
-            session.endDue = max(session.endDue, self.now + ProvisionalSession.extensionTime)
+            session.timers.end(at: max(session.timers.endDue, self.now + ProvisionalSession.extensionTime))
         }
         if let (will, dueAt) = loaded.will {
             session.delayedWill = will
             session.storedWill = WillStore.Record(number: loaded.state.storedNumber)
-            session.willDue = self.due(at: dueAt)
-            session.noteWillPostponement()
+            session.timers.publishWill(at: self.due(at: dueAt), postponedSeconds: session.state.willPostponedSeconds)
         }
         return self.routes(ofOffline: session)
+    }
+
+    /// Completes the loaded sessions, once the routes of all shards exist.
+    func beginTimers(folding residualQueues: [LoadedSession], lacksWills: Bool) {
+        for residualQueue in residualQueues.reversed() { self.migration.fold(residualQueue) }
+        for session in self.sessions.values {
+            session.mayLackWill = session.lifecycle.origin == .loadedConnected && lacksWills
+            self.scheduleTimer(of: session)
+        }
     }
 
     /// The routes of a persistent session whose client is offline.

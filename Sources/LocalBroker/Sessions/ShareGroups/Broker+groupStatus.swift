@@ -74,7 +74,9 @@ private final class GroupCensus {
         guard !session.state.shares.isEmpty, session.phase == .present else { return 0 }
         let isConnected: Bool = session.connection != nil || session.feed != nil
         for filter in session.state.subscriptions.keys
-        where filter.isShared && !session.state.suspendedShares.contains(filter) && !session.clientID.holdsJobs {
+        where filter.isShared && !session.state.occasional.suspendedShares.contains(filter)
+            && !session.clientID.holdsJobs
+        {
             self.groups[filter.bytes, default: GroupStatus()].add(
                 GroupStatus(connectedMembers: isConnected ? 1 : 0, offlineMembers: isConnected ? 0 : 1)
             )
@@ -134,7 +136,7 @@ private final class GroupCensus {
             mailbox.post(.command { _ in bound.value.onRead(page) })
         }
         read.wantsRecord = { undated.contains($0.share) }
-        self.shard.read(read)
+        self.shard.journal.read(read)
         self.timeout = self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.readTimeMax) {
             (self.tails, self.timeout) = ([], nil)
             self.done(self.groups)

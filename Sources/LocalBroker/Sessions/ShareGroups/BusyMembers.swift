@@ -101,9 +101,12 @@ final class BusyMemberWatch {
     /// How many more moved jobs the member can take. They must not fill its queue, whose limit could drop them.
     private func roomForOlderJobs(in session: Session) -> Int {
         let queue = session.state.queue
-        let bytes = max(0, self.shard.bytesMax(of: session) / 2 - queue.byteCount)
+        let bytes = max(0, self.shard.queueLimits.bytesMax(of: session) / 2 - queue.byteCount)
         let jobBytes = max(1, queue.byteCount / max(1, queue.waitingCount + queue.unfinishedCount))
-        return min(self.shard.countMax(of: session) / 2 - queue.waitingCount, min(bytes, Self.bytesMax) / jobBytes)
+        return min(
+            self.shard.queueLimits.countMax(of: session) / 2 - queue.waitingCount,
+            min(bytes, Self.bytesMax) / jobBytes
+        )
     }
 
     private func schedule() {

@@ -67,13 +67,7 @@ extension Delivery {
         for peer in members.peers where !self.shared.congestedPeers.contains(peer.subscriber.slot) {
             candidates.append(self.shared.unlinkedPeers.contains(peer.subscriber.slot) ? peer.unreachable : peer)
         }
-        return self.choose(
-            among: candidates,
-            areConnected: false,
-            ofGroup: group,
-            ShareChooser.Request(),
-            inTurn: true
-        )
+        return self.choose(among: candidates, areConnected: false, ofGroup: group, ShareChooser.Request(), inTurn: true)
     }
 
     private func choose(
@@ -95,13 +89,7 @@ extension Delivery {
                 )
                 return inTurn
                     ? self.jobChooser.choose(members, ofGroup: group, request, hashes: hashes, keepsUp: { _ in true })
-                    : self.shareChooser.choose(
-                        members,
-                        ofGroup: group,
-                        request,
-                        hashes: hashes,
-                        keepsUp: { _ in true }
-                    )
+                    : self.shareChooser.choose(members, ofGroup: group, request, hashes: hashes, keepsUp: { _ in true })
             }
         }
     }
@@ -147,7 +135,7 @@ extension Delivery {
     /// Reassigns a message that had already been routed to a member when the member lost its permission.
     func reassign(_ message: MessageView, share: UInt16, of session: Session) {
         guard let filter: [UInt8] = session.state.shares.filter(share),
-            session.state.suspendedShares.contains(FilterKey(filter))
+            session.state.occasional.suspendedShares.contains(FilterKey(filter))
         else { return }
         var records = ByteBuffer()
         NamedGroups.append(message, forGroup: filter, key: 0, to: &records)

@@ -60,9 +60,9 @@ final class FailingJobs: Sendable {
 }
 
 struct WithheldJob {
-    let packetID: UInt16
-    let key: UInt64
-    let timer: Scheduled<Void>
+    fileprivate let packetID: UInt16
+    fileprivate let key: UInt64
+    fileprivate let timer: Scheduled<Void>
 }
 
 extension Broker {
@@ -82,9 +82,12 @@ extension Broker {
     }
 }
 
-/// Withholds delayed jobs from a connection. A withheld job stays in its session like a message in flight, so that it
-/// is stored and moves with the session. The session's window grows by one for each withheld job.
-extension Connection {
+/// Withholds the jobs that `FailingJobs` delays from one connection, and counts the connection's failures.
+struct WithheldJobs {
+    let connection: Connection
+
+    private var shard: Shard { self.connection.shard }
+
     private static let withheldMax: Int = 64
     /// How many messages may overtake a withheld job. The queue stops if too many messages overtake one in flight.
     private static let overtakingMax: Int = 512
@@ -92,7 +95,7 @@ extension Connection {
     /// Counts a failure of the oldest unacknowledged job, which is the likeliest reason that the connection has ended.
     func noteUnfinishedJob(of session: Session) {
         guard !session.state.shares.isEmpty else { return }
-        let withheld: [WithheldJob] = exchange(&self.withheldJobs, with: [])
+        let withheld: [WithheldJob] = exchange(&self.connection.withheldJobs, with: [])
         for job in withheld { job.timer.cancel() }
         let queue: SessionQueue = session.state.queue
         let oldest: SessionQueue.Entry? = queue.entries.prefix(queue.resendIndex).first { entry in
@@ -107,25 +110,30 @@ extension Connection {
             )
             guard due > self.shard.now else { return }
             let topic: String = String(decoding: job.topic, as: UTF8.self).logged
-            self.log(.warning, "members of a share group keep disconnecting on a message to \(topic); delaying it")
+            self.connection.log(
+                .warning,
+                "members of a share group keep disconnecting on a message to \(topic); delaying it"
+            )
         }
     }
 
     /// Returns whether the job must not be sent yet. The caller is modifying the session's queue.
     func withholds(_ job: MessageView, _ entry: SessionQueue.Entry) -> Bool {
         let failing: FailingJobs = self.shard.shared.failingJobs
-        guard failing.isAnyDelayed(at: self.shard.now), self.withheldJobs.count < Self.withheldMax, let session,
+        guard failing.isAnyDelayed(at: self.shard.now), self.connection.withheldJobs.count < Self.withheldMax,
+            let session = self.connection.session,
             let group: [UInt8] = session.state.shares.filter(entry.share)
         else { return false }
         let key = FailingJobs.key(of: job, group: group)
         guard let due = failing.due(of: key), due > self.shard.now else { return false }
-        let timer: Scheduled<Void> = self.shard.eventLoop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
-            guard let self, let session: Session = self.session else { return }
-            self.shard.beginTick()
-            self.requeue(entry.packetID, of: session)
-            self.pump()
+        let timer: Scheduled<Void> = self.shard.eventLoop.assumeIsolated().scheduleTask(deadline: due) {
+            [weak connection] in
+            guard let connection, let session: Session = connection.session else { return }
+            connection.shard.beginTick()
+            connection.jobs.requeue(entry.packetID, of: session)
+            connection.pump()
         }
-        self.withheldJobs.append(WithheldJob(packetID: entry.packetID, key: key, timer: timer))
+        self.connection.withheldJobs.append(WithheldJob(packetID: entry.packetID, key: key, timer: timer))
         session.window += 1
         return true
     }
@@ -133,7 +141,7 @@ extension Connection {
     /// Gives withheld jobs their early retry, because the member has completed another message.
     @inline(never)
     func retryWithheldJobs(of session: Session) {
-        for job in self.withheldJobs
+        for job in self.connection.withheldJobs
         where self.shard.shared.failingJobs.allowsEarlyRetry(of: job.key, now: self.shard.now) {
             self.requeue(job.packetID, of: session)
         }
@@ -143,15 +151,17 @@ extension Connection {
     func unblockQueue(of session: Session) {
         guard session.state.queue.inFlight >= Self.overtakingMax,
             let head: UInt16 = session.state.queue.entries.first?.packetID,
-            self.withheldJobs.contains(where: { $0.packetID == head })
+            self.connection.withheldJobs.contains(where: { $0.packetID == head })
         else { return }
         self.requeue(head, of: session)
-        self.pump()
+        self.connection.pump()
     }
 
     private func requeue(_ packetID: UInt16, of session: Session) {
-        guard let position: Int = self.withheldJobs.firstIndex(where: { $0.packetID == packetID }) else { return }
-        self.withheldJobs.remove(at: position).timer.cancel()
+        guard let position: Int = self.connection.withheldJobs.firstIndex(where: { $0.packetID == packetID }) else {
+            return
+        }
+        self.connection.withheldJobs.remove(at: position).timer.cancel()
         session.window -= 1
         guard let index: CircularBuffer<SessionQueue.Entry>.Index = session.state.queue.find(packetID) else { return }
         let entry: SessionQueue.Entry = session.state.queue.entries[index]
@@ -168,8 +178,8 @@ extension Connection {
             )
         }
         // The new entry and the removal of the old one are stored in one transaction.
-        self.shard.appendAndStore(copy, to: session)
+        self.shard.tails.appendAndStore(copy, to: session)
         _ = session.state.queue.onAck(packetID)
-        self.shard.storeChanges(of: session)
+        self.shard.journal.storeChanges(of: session)
     }
 }

@@ -129,7 +129,7 @@ final class JobDispatcher {
     }
 
     private func isAvailable(_ session: Session) -> Bool {
-        session.phase == .present && !session.isMerging && session.sink == nil && !self.shard.isStopping
+        session.lifecycle.isSettled && session.occasional.sink == nil && !self.shard.isStopping
     }
 
     private func release(_ holder: Holder, exists: Bool) {
@@ -150,7 +150,7 @@ final class JobDispatcher {
             guard let filter: [UInt8] = session.state.shares.filter(share),
                 session.connection == nil
                     || (isUrgent
-                        ? session.state.suspendedShares.contains(FilterKey(filter))
+                        ? session.state.occasional.suspendedShares.contains(FilterKey(filter))
                         : session.state.queue.waitingCount > 0)
             else {
                 holder.shares.removeAll { $0 == share }
@@ -162,7 +162,7 @@ final class JobDispatcher {
             if !isUrgent, session.connection == nil { demands[filter] = demand }
             if demand == .noMembers, isUrgent, self.hasGroupEnded(for: holder) {
                 holder.shares.removeAll { $0 == share }
-                if holder.shares.isEmpty, session.clientID.holdsJobs { self.shard.noteDiscardedJobs(of: session) }
+                if holder.shares.isEmpty, session.clientID.holdsJobs { self.shard.drops.noteDiscardedJobs(of: session) }
             }
             guard demand == .ready || demand == .offline && isUrgent else { continue }
             holder.orphanedSince = nil
@@ -228,7 +228,7 @@ final class JobDispatcher {
             mailbox.post(.command { _ in bound.value(messages) })
         }
         read.wantsRecord = { $0.share == share }
-        self.shard.read(read)
+        self.shard.journal.read(read)
     }
 
     /// - Parameter onMoved: gets the number of the first job that no member had room for.

@@ -118,11 +118,11 @@ struct JobPage {
     private func remove(_ entries: [SessionQueue.Entry]) {
         guard !entries.isEmpty else { return }
         let session: Session = self.session
-        self.shard.reconciler.willRemoveMessages(of: session)
+        self.shard.provisional.willRemoveMessages(of: session)
         var keys = Set(entries.map(\.key))
         session.state.queue.remove(&keys)
         for entry in entries where keys.contains(entry.key) { session.state.queue.removeInTail(entry) }
-        self.shard.storeChanges(of: session)
+        self.shard.journal.storeChanges(of: session)
     }
 }
 

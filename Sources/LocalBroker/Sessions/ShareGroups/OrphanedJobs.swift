@@ -49,17 +49,17 @@ struct OrphanedJobs {
         }
         // A group's messages end with its last member. (MQTT 5, section 4.8.2)
         guard !groups.isEmpty else {
-            self.shard.noteDiscardedJobs(of: ended)
+            self.shard.drops.noteDiscardedJobs(of: ended)
             return self.shard.forgetStored(ended)
         }
-        self.shard.reconciler.onEnded(ended, storedAs: ended.state.storedNumber)
+        self.shard.provisional.onEnded(ended, storedAs: ended.state.storedNumber)
         self.shard.deleteExchanges(of: ended)
         for filter in ended.state.subscriptions.keys {
-            self.shard.store(.delete(.subscription(session: ended.state.storedNumber, filter: filter.bytes)))
+            self.shard.journal.store(.delete(.subscription(session: ended.state.storedNumber, filter: filter.bytes)))
         }
         var begun = Set(ended.state.queue.entries.lazy.filter { !$0.isMovableJob && $0.state != .done }.map(\.key))
         ended.state.queue.remove(&begun)
-        self.shard.storeChanges(of: ended)
+        self.shard.journal.storeChanges(of: ended)
         let session: Session = self.makeSession(for: ended)
         for (share, filter) in groups {
             let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
@@ -80,7 +80,7 @@ struct OrphanedJobs {
                 clientID = Self.clientID(for: clientID, storedAs: 0)
                 continue
             }
-            let session: Session = self.shard.makeSession(clientID, location: location, phase: .present)
+            let session: Session = self.shard.makeSession(clientID, location: location, SessionLifecycle(.present))
             self.shard.shared.directory.settle(clientID, location: location)
             session.since = ended.since
             session.state.queue = exchange(&ended.state.queue, with: SessionQueue())

@@ -11,7 +11,7 @@ extension Shard {
                 self.publish(will, of: session)
             } else {
                 session.delayedWill = will
-                session.willDue = self.due(afterSeconds: will.delaySeconds)
+                session.timers.publishWill(at: self.due(afterSeconds: will.delaySeconds))
                 self.storeWill(will, of: session, dueAt: self.nowMilliseconds + UInt64(will.delaySeconds) * 1000)
             }
         }
@@ -20,8 +20,8 @@ extension Shard {
 
     /// Publishes a will whose delay is over.
     func publishDueWill(of session: Session) {
-        guard self.now >= session.willDue else { return }
-        session.willDue = .distantFuture
+        guard self.now >= session.timers.willDue else { return }
+        session.timers.publishWill(at: .distantFuture)
         guard let will = session.delayedWill.take() else { return }
         self.publish(will, of: session)
         self.forgetWill(of: session)
@@ -35,7 +35,7 @@ extension Shard {
 
     /// - Parameter formerOwner: the will's client, if it has no session any more but is still known.
     func publish(_ will: StoredWill, of session: Session?, formerOwner: OfflineAccess.Owner? = nil) {
-        if let session, !session.isApplication, self.isRevoked(will, of: session.owner) { return }
+        if let session, session.lifecycle.origin != .application, self.isRevoked(will, of: session.owner) { return }
         guard !self.lateWills.drops(will, of: session) else { return }
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
         let owner: OfflineAccess.Owner? = session?.owner ?? formerOwner
@@ -58,18 +58,18 @@ extension Shard {
         // Keep the will stored until the peers have it, because no publisher would send it again. A stopping node skips
         // this step, because it stores all unconfirmed messages in its outbox.
         if awaitsPeers, !self.isStopping, let number: UInt64 = self.storeWithoutSession(will) {
-            OutboxRouter(on: self).whenStoredOrConfirmed { self.store(.delete(.will(session: number))) }
+            OutboxRouter(on: self).whenStoredOrConfirmed { self.journal.store(.delete(.will(session: number))) }
         }
         // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be
         // stored before them, and a crash would lose it.
-        if self.journal.awaitedShards != 0, self.shared.storage != nil { _ = self.awaitStorage() }
+        if self.pending.awaitedShards != 0, self.shared.storage != nil { _ = self.journal.awaitStorage() }
     }
 
     /// - Parameter dueAt: by the broker's clock; 0 while the client is connected.
     func storeWill(_ will: StoredWill, of session: Session, dueAt: UInt64 = 0) {
         guard self.shared.storage != nil else { return }
-        self.store(self.willStore.put(will, of: session, dueAt: dueAt))
-        if let client: JournalEntry = self.willStore.putClient(of: session) { self.store(client) }
+        self.journal.store(self.willStore.put(will, of: session, dueAt: dueAt))
+        if let client: JournalEntry = self.willStore.putClient(of: session) { self.journal.store(client) }
     }
 
     /// Stores a will that a later process or a promoted replica publishes at once.
@@ -78,7 +78,7 @@ extension Shard {
     func storeWithoutSession(_ will: StoredWill) -> UInt64? {
         guard self.shared.storage != nil else { return nil }
         let number: UInt64 = self.shared.makeSessionNumber()
-        self.store(WillStore.put(will, as: number, dueAt: 0))
+        self.journal.store(WillStore.put(will, as: number, dueAt: 0))
         return number
     }
 
@@ -87,17 +87,17 @@ extension Shard {
     func storeClientsOfWills() {
         self.beginTick()
         for session in self.sessions.values {
-            if let client: JournalEntry = self.willStore.putClient(of: session) { self.store(client) }
+            if let client: JournalEntry = self.willStore.putClient(of: session) { self.journal.store(client) }
         }
     }
 
     /// Deletes the stored will, which has been published or withdrawn.
     func forgetWill(of session: Session) {
         guard let (number, hasSessionRow) = self.willStore.remove(from: session) else { return }
-        self.store(.delete(.will(session: number)))
+        self.journal.store(.delete(.will(session: number)))
         guard hasSessionRow else { return }
-        self.store(.delete(.session(number)))
-        self.reconciler.onEnded(session, storedAs: number)
+        self.journal.store(.delete(.session(number)))
+        self.provisional.onEnded(session, storedAs: number)
     }
 
     /// Publishes all delayed wills when a broker without storage stops, because its sessions end with it.
@@ -118,7 +118,7 @@ extension Shard {
             if let will = StoredWill(stored), owner.map({ self.isRevoked(will, of: $0) }) != true {
                 self.publish(will, of: nil, formerOwner: owner)
             }
-            self.store(.delete(.will(session: stored.session)))
+            self.journal.store(.delete(.will(session: stored.session)))
         }
     }
 }

@@ -151,7 +151,7 @@ struct WillOrdering {
                 }
                 shard.publish(will, of: nil, formerOwner: owner)
             }
-            if let number { shard.store(.delete(.will(session: number))) }
+            if let number { shard.journal.store(.delete(.will(session: number))) }
         }
     }
 

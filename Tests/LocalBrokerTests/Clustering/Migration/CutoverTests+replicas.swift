@@ -70,8 +70,10 @@ extension CutoverTests {
             #expect(response.sessionPresent)
             // The wait for the replica must not time out on a slow machine.
             _ = try await broker.connection(of: "p") { (connection: Connection) -> Void in
-                guard let session = connection.session, session.replicaAwaitedUntil != .distantPast else { return }
-                session.replicaAwaitedUntil = session.replicaAwaitedUntil + .hours(1)
+                guard let session = connection.session, session.occasional.replicaAwaitedUntil != .distantPast else {
+                    return
+                }
+                session.occasional.replicaAwaitedUntil = session.occasional.replicaAwaitedUntil + .hours(1)
             }
             try await publisher.send(.message("t", "first"))
             try await publisher.send(.message("t", "second", .exactlyOnce, id: 1))

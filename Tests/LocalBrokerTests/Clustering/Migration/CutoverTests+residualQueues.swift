@@ -13,8 +13,12 @@ extension CutoverTests {
     func residualQueueMark(isResidualQueue: Bool) {
         let client = ClientID(text: "s")
         let mark = ProvisionalSession(original: SessionHome(node: 1, number: 2), isResidualQueue: isResidualQueue)
-        let read = ProvisionalSession(settingValue: mark.setting(ofSession: 3, client: client).value, client: client)
-        #expect(read?.isResidualQueue == isResidualQueue)
+        let value = SessionMark.provisional(mark).setting(session: 3, client: client).value
+        guard case .provisional(let read) = SessionMark(value: value, client: client) else {
+            Issue.record("the mark is not read back")
+            return
+        }
+        #expect(read.isResidualQueue == isResidualQueue)
     }
 
     @Test(

@@ -20,7 +20,11 @@ struct SessionFuzzTarget: FuzzTarget {
         let plain = SessionImageTests().state()
         var full = plain
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
-        full.offlineDeadlines = OfflineDeadlines(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
+        full.occasional.offlineDeadlines = OfflineDeadlines(
+            endsAt: 12_000,
+            will: try StoredWill(will),
+            willDueAt: 11_000
+        )
         full.failedPrimary = FailedPrimary(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
         let home = SessionHome(node: 1, number: 2, batch: 3)
         var ledger = SessionLedger(restoring: full.queue)

@@ -132,12 +132,12 @@ struct SessionImageTests {
         stored.delaySeconds = 40
         stored.expirySeconds = 50
         func migrated(_ deadlines: OfflineDeadlines?) throws -> OfflineDeadlines? {
-            state.offlineDeadlines = deadlines
+            state.occasional.offlineDeadlines = deadlines
             let image = SessionImage.encode(state, nowMilliseconds: 10_000)
             let subscribed = try self.subscribed(state)
             // The destination has a different clock.
             return try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 77_000))
-                .offlineDeadlines
+                .occasional.offlineDeadlines
         }
         #expect(try migrated(nil) == nil)
         let endless = try #require(try migrated(OfflineDeadlines(endsAt: nil, will: nil, willDueAt: 0)))
@@ -177,12 +177,12 @@ struct SessionImageTests {
     @Test("a session image includes the packet identifiers for which the broker must still send PUBREL")
     func owedReleases() throws {
         var state = self.state()
-        for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }
-        for packetID: UInt16 in [7, 9] { _ = state.carriedIdentifiers.insert(packetID) }
+        for packetID: UInt16 in [9, 40_000] { _ = state.occasional.owedReleases.insert(packetID) }
+        for packetID: UInt16 in [7, 9] { _ = state.occasional.carriedIdentifiers.insert(packetID) }
         let image = SessionImage.encode(state, nowMilliseconds: 5)
         let decoded = SessionImage.decode(image, subscribed: try self.subscribed(state), nowMilliseconds: 5)
-        #expect(decoded?.owedReleases.all == [9, 40_000])
-        #expect(decoded?.carriedIdentifiers.all == [7])
+        #expect(decoded?.occasional.owedReleases.all == [9, 40_000])
+        #expect(decoded?.occasional.carriedIdentifiers.all == [7])
     }
 
     @Test("queued QoS 0 messages are left out of a session image")
@@ -202,7 +202,11 @@ struct SessionImageTests {
     func fuzz() throws {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
-        state.offlineDeadlines = OfflineDeadlines(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
+        state.occasional.offlineDeadlines = OfflineDeadlines(
+            endsAt: 12_000,
+            will: try StoredWill(will),
+            willDueAt: 11_000
+        )
         state.failedPrimary = FailedPrimary(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
         let subscribed = try self.subscribed(state)
         let whole = Array(SessionImage.encode(state, nowMilliseconds: 5).readableBytesView)

@@ -34,7 +34,7 @@ struct RoutedBatchTests {
             let result = records.withUnsafeReadableBytes {
                 peer.broker.publishFromPeer(peer.slot, $0, routed: routed, stored: stored)
             }
-            return (result, peer.broker.linkShard.journal.awaitedShards, wasCurrent)
+            return (result, peer.broker.linkShard.pending.awaitedShards, wasCurrent)
         }.get()
         if let wasCurrent { #expect(wasCurrent == isCurrent) }
         return (result.count, result.areStored, shards)

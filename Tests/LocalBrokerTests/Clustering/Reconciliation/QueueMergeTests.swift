@@ -48,7 +48,7 @@ struct QueueMergeTests {
             own.addToHistory(MessageID(stream: 1, sequence: 3))
             let added = self.merge([Array(ids[..<split]), Array(ids[split...])], of: other, into: &own)
             #expect(added == [1, 5])
-            #expect(own.owedReleases.all == [1, 3, 4, 5])
+            #expect(own.occasional.owedReleases.all == [1, 3, 4, 5])
         }
     }
 
@@ -61,7 +61,7 @@ struct QueueMergeTests {
         own.addToHistory(MessageID(stream: 1, sequence: 1))
         own.renewLedger { _ = $0.completed.insert(1) }
         _ = own.merge(other)
-        #expect(own.owedReleases.all == [2])
+        #expect(own.occasional.owedReleases.all == [2])
     }
 
     @Test("merging an outdated provisional session adds only the messages queued after its replica was promoted")

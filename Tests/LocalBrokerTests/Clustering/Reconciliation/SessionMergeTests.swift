@@ -132,7 +132,7 @@ struct SessionMergeTests {
         _ = other.queue.onReceived(2, isError: false)
         let added: SessionQueue = own.merge(other)
         #expect(self.sequences(added) == [3])
-        #expect(own.owedReleases.all == [2, 3])
+        #expect(own.occasional.owedReleases.all == [2, 3])
     }
 
     private func subscriber(after packetID: UInt16) -> SessionState {
@@ -157,8 +157,8 @@ struct SessionMergeTests {
         let added = own.merge(other, isBridge: isBridge)
         #expect(self.sequences(added) == [2, 3, 4])
         #expect(self.packetIDs(added) == (isCarried ? [2, 3, 0] : [0, 0, 0]))
-        #expect(own.carriedIdentifiers.all == (isCarried ? [2, 3] : []))
-        #expect(own.owedReleases.all == (isCarried ? [1] : [1, 2, 3]))
+        #expect(own.occasional.carriedIdentifiers.all == (isCarried ? [2, 3] : []))
+        #expect(own.occasional.owedReleases.all == (isCarried ? [1] : [1, 2, 3]))
     }
 
     @Test("a message queued in both copies of a merged session keeps the packet identifier with which it was sent")
@@ -173,7 +173,7 @@ struct SessionMergeTests {
         let added = own.merge(other)
         #expect(self.sequences(added) == [])
         #expect(self.packetIDs(own.queue) == [1, 5_001])
-        #expect(own.carriedIdentifiers.all == [1] && own.owedReleases.all == [])
+        #expect(own.occasional.carriedIdentifiers.all == [1] && own.occasional.owedReleases.all == [])
     }
 
     @Test("a QoS 2 message in flight keeps its packet identifier through two session merges")
@@ -189,10 +189,10 @@ struct SessionMergeTests {
         let twice = second.merge(first)
         second.queue.appendWaiting(of: twice)
         #expect(self.packetIDs(twice) == [1])
-        #expect(second.carriedIdentifiers.all == [1] && second.owedReleases.all == [])
+        #expect(second.occasional.carriedIdentifiers.all == [1] && second.occasional.owedReleases.all == [])
         let renumbered = second.merge(rival)
         #expect(self.packetIDs(renumbered) == [0])
-        #expect(second.owedReleases.all == [1])
+        #expect(second.occasional.owedReleases.all == [1])
     }
 
     @Test("a session merge adds no messages for a subscription that the client has removed")
@@ -290,19 +290,17 @@ struct SessionMergeTests {
         #expect(decoded.provisional?.expiryPostponedSeconds == 9)
     }
 
-    @Test("a session's stored provisional flag is replicated, and is ignored if truncated or read for another client")
-    func mark() {
+    @Test(
+        "each kind of session mark keeps its stored form, is replicated, and is ignored if truncated or another client's",
+        arguments: ["5 6 300 9 HASH 7 2 40", "5 6 0 9 HASH 7 0 0 1", "1234 HASH", "0 77 HASH"]
+    )
+    func mark(form: String) throws {
         let client = ClientID(text: "a")
-        let mark = ProvisionalSession(original: self.home, willPostponedSeconds: 300, expiryPostponedSeconds: 9)
-        let setting: Stored.Setting = mark.setting(ofSession: 4, client: client)
-        #expect(setting.isReplicated)
-        let read: ProvisionalSession? = ProvisionalSession(settingValue: setting.value, client: client)
-        #expect(read?.setting(ofSession: 4, client: client).value == setting.value)
-        #expect(ProvisionalSession(settingValue: setting.value, client: ClientID(text: "b")) == nil)
-        for length in 0..<setting.value.count {
-            let part = String(setting.value.prefix(length))
-            #expect(ProvisionalSession(settingValue: part, client: client) == nil)
-        }
+        let value = form.replacing("HASH", with: String(client.withBytes { StableHash.hash($0) }))
+        let setting = try #require(SessionMark(value: value, client: client)).setting(session: 4, client: client)
+        #expect(setting == Stored.Setting(name: "provisional/4", value: value) && setting.isReplicated)
+        #expect(SessionMark(value: value, client: ClientID(text: "b")) == nil)
+        #expect(SessionMark(value: String(value.prefix(value.count / 2)), client: client) == nil)
     }
 
     // MARK: Original sessions

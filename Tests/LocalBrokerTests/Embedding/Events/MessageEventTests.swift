@@ -42,11 +42,11 @@ struct MessageEventTests {
                     retain: true,
                     expiry: shard.nowMilliseconds + 7_000
                 ) { message in
-                    shard.notePublished(message, by: session, .clients)
-                    shard.notePublished(message, by: session, .status)
-                    shard.notePublished(message, by: session, .everyone)
-                    shard.noteUnrouted(message, by: session, .clients)
-                    shard.noteUnrouted(message, by: session, .everyone)
+                    shard.events.notePublished(message, by: session, .clients)
+                    shard.events.notePublished(message, by: session, .status)
+                    shard.events.notePublished(message, by: session, .everyone)
+                    shard.events.noteUnrouted(message, by: session, .clients)
+                    shard.events.noteUnrouted(message, by: session, .everyone)
                 }
             }
             try await events.expect("published: t by c", "unrouted: t by c")
@@ -69,9 +69,9 @@ struct MessageEventTests {
                 let id = try await client.expectMessage(topic, "x", qos, acknowledges: false)
                 try await Self.withSession("c", of: broker) { shard, session in
                     for kind in [AckKind.pubComp, .pubAck, .pubRec] {
-                        shard.noteAcknowledged(session, kind, id, .quotaExceeded)
-                        shard.noteAcknowledged(session, kind, id + 1, .success)
-                        shard.noteAcknowledged(session, kind, id, .success)
+                        shard.events.noteAcknowledged(session, kind, id, .quotaExceeded)
+                        shard.events.noteAcknowledged(session, kind, id + 1, .success)
+                        shard.events.noteAcknowledged(session, kind, id, .success)
                     }
                 }
             }
@@ -92,9 +92,9 @@ struct MessageEventTests {
                 retainHandling: .sendIfNew
             )
             try await Self.withSession("c", of: broker) { shard, session in
-                shard.noteSubscribed(session, wanted)
-                shard.noteUnsubscribed(session, Array("f/+".utf8))
-                withMessage(topic: "t") { shard.noteRetained($0.topic) }
+                shard.events.noteSubscribed(session, wanted)
+                shard.events.noteUnsubscribed(session, Array("f/+".utf8))
+                withMessage(topic: "t") { shard.events.noteRetained($0.topic) }
             }
             try await events.expect("subscribed: c to f/+, QoS 2", "unsubscribed: c from f/+", "retained: t")
             guard case .subscribed(_, let subscription)? = events.events.first else { return }
@@ -140,9 +140,14 @@ struct MessageEventTests {
         let shard = broker.shards[0]
         for client in ["a", "b"] {
             let location = SessionShardMap.Location(shard: 0, token: 1)
-            let session = Session(clientID: ClientID(text: client), slot: 0, location: location, phase: .present)
-            for _ in 0..<5000 { shard.noteDropped(of: session, .slow) }
-            shard.noteDropped(2, of: session, .expired)
+            let session = Session(
+                clientID: ClientID(text: client),
+                slot: 0,
+                location: location,
+                SessionLifecycle(.present)
+            )
+            for _ in 0..<5000 { shard.drops.noteDropped(of: session, .slow) }
+            shard.drops.noteDropped(2, of: session, .expired)
         }
         broker.settle()
         let lines = (0..<5).map { _ in feed.take().map { "\($0)" } }

@@ -139,7 +139,7 @@ struct ClientListTests {
                 let session = shard.value.sessions.create(
                     ClientID(text: id),
                     location: SessionShardMap.Location(shard: 0, token: UInt64(slot) + 1),
-                    phase: .present
+                    SessionLifecycle(.present)
                 )
                 change(session)
             }

@@ -179,7 +179,7 @@ struct SteeringTests {
     private static func isHeld(_ id: String, at broker: TestBroker) async throws -> Bool {
         for shard in broker.broker.shards {
             let isHeld = try await shard.eventLoop.submit {
-                shard.value.sessions[ClientID(text: id)]?.heldShardTransfers.isEmpty == false
+                shard.value.sessions[ClientID(text: id)]?.occasional.heldShardTransfers.isEmpty == false
             }.get()
             if isHeld { return true }
         }

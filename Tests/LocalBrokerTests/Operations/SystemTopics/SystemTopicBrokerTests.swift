@@ -145,7 +145,7 @@ struct SystemTopicBrokerTests {
                     let session = shard.value.sessions.create(
                         ClientID(text: "\(index)"),
                         location: location,
-                        phase: .present
+                        SessionLifecycle(.present)
                     )
                     let filter = Array("$share/g/\(index)".utf8)
                     _ = session.state.shares.assign(filter)

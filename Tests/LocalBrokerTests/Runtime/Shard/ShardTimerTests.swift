@@ -17,9 +17,9 @@ struct ShardTimerTests {
                     let clientID = ClientID(text: "client-\(number)")
                     guard let location = shard.shared.directory.claimFree(clientID, shard: shard.index, userName: nil)
                     else { continue }
-                    let session = shard.makeSession(clientID, location: location, phase: .present)
-                    session.endDue = shard.now
-                    let timer = Shard.Timer.session(token: location.token, disconnects: 0, slot: session.slot)
+                    let session = shard.makeSession(clientID, location: location, SessionLifecycle(.present))
+                    session.timers.end(at: shard.now)
+                    let timer = Shard.Timer.session(token: location.token, generation: 0, slot: session.slot)
                     time = shard.schedule(timer, at: shard.now)
                 }
                 shard.onTimers(at: time)

@@ -225,7 +225,7 @@ struct RuleTests {
             #expect(
                 try await eventually {
                     try await shard.eventLoop.submit {
-                        shard.value.sessions[ClientID(text: "bob")]?.state.suspendedShares.count
+                        shard.value.sessions[ClientID(text: "bob")]?.state.occasional.suspendedShares.count
                     }.get() == 1
                 }
             )

@@ -9,7 +9,7 @@ import Testing
 struct SessionMemoryTests {
     private func makeSession() -> Session {
         let location = SessionShardMap.Location(shard: 0, token: 1)
-        return Session(clientID: ClientID(text: "idle"), slot: 0, location: location, phase: .present)
+        return Session(clientID: ClientID(text: "idle"), slot: 0, location: location, SessionLifecycle(.present))
     }
 
     /// The labels of the `OnDemand` fields that have an allocation, in the session and in its state.
@@ -70,16 +70,25 @@ struct SessionMemoryTests {
     @Test("a session allocates its occasional fields when one is set, and frees them when the last one is reset")
     func occasionalFields() {
         let changes: [(set: (Session) -> Void, reset: (Session) -> Void)] = [
-            ({ $0.onWanted = {} }, { _ = $0.onWanted.take() }),
-            ({ $0.displacement.count += 1 }, { $0.displacement = (0, 0) }),
-            ({ $0.nextExpirySearch = .distantFuture }, { $0.nextExpirySearch = .distantPast }),
-            ({ $0.drops = RecentDrops() }, { $0.drops = nil }),
-            ({ $0.state.suspendedShares.insert(FilterKey([97])) }, { $0.state.suspendedShares.removeAll() }),
-            ({ _ = $0.state.owedReleases.insert(7) }, { _ = $0.state.owedReleases.remove(7) }),
-            ({ _ = $0.state.carriedIdentifiers.insert(7) }, { _ = $0.state.carriedIdentifiers.remove(7) }),
-            ({ $0.replicaAwaitedUntil = .distantFuture }, { $0.replicaAwaitedUntil = .distantPast }),
-            ({ $0.state.importMark = 1 }, { $0.state.importMark = 0 }),
-            ({ $0.state.mergeEpoch = 1 }, { $0.state.mergeEpoch = 0 }),
+            ({ $0.occasional.onWanted = {} }, { _ = $0.occasional.onWanted.take() }),
+            ({ $0.occasional.displacement.count += 1 }, { $0.occasional.displacement = (0, 0) }),
+            ({ $0.occasional.nextExpirySearch = .distantFuture }, { $0.occasional.nextExpirySearch = .distantPast }),
+            ({ $0.occasional.drops = RecentDrops() }, { $0.occasional.drops = nil }),
+            (
+                { $0.state.occasional.suspendedShares.insert(FilterKey([97])) },
+                { $0.state.occasional.suspendedShares.removeAll() }
+            ),
+            ({ _ = $0.state.occasional.owedReleases.insert(7) }, { _ = $0.state.occasional.owedReleases.remove(7) }),
+            (
+                { _ = $0.state.occasional.carriedIdentifiers.insert(7) },
+                { _ = $0.state.occasional.carriedIdentifiers.remove(7) }
+            ),
+            (
+                { $0.occasional.replicaAwaitedUntil = .distantFuture },
+                { $0.occasional.replicaAwaitedUntil = .distantPast }
+            ),
+            ({ $0.state.occasional.importMark = 1 }, { $0.state.occasional.importMark = 0 }),
+            ({ $0.state.occasional.mergeEpoch = 1 }, { $0.state.occasional.mergeEpoch = 0 }),
             ({ $0.state.ledger = SessionLedger() }, { $0.state.ledger = nil }),
             ({ $0.state.history = DeliveryHistory() }, { $0.state.history = nil }),
         ]
@@ -102,12 +111,12 @@ struct SessionMemoryTests {
     func copies() {
         var original = SessionState()
         original.ledger = SessionLedger()
-        _ = original.owedReleases.insert(1)
+        _ = original.occasional.owedReleases.insert(1)
         var copy = original
         copy.ledger?.releasesFirst = true
-        _ = copy.owedReleases.insert(2)
+        _ = copy.occasional.owedReleases.insert(2)
         #expect(original.ledger?.releasesFirst == false && copy.ledger?.releasesFirst == true)
-        #expect(original.owedReleases.all == [1] && copy.owedReleases.all == [1, 2])
+        #expect(original.occasional.owedReleases.all == [1] && copy.occasional.owedReleases.all == [1, 2])
     }
 
     @Test("changing a field that is allocated on demand does not copy its collections")

@@ -112,9 +112,9 @@ struct SessionTimeTests {
             let client = ClientID(text: "client")
             let location = try #require(broker.shared.directory.claim(client, shard: 0, userName: nil)?.location)
             shard.beginTick()
-            let session = shard.makeSession(client, location: location, phase: .present)
+            let session = shard.makeSession(client, location: location, SessionLifecycle(.present))
             session.state.expirySeconds = 10
-            session.state.offlineDeadlines = OfflineDeadlines(
+            session.state.occasional.offlineDeadlines = OfflineDeadlines(
                 endsAt: shard.nowMilliseconds + 2_300,
                 will: try StoredWill(self.makeWill(delay: 9)),
                 willDueAt: shard.nowMilliseconds + 1_300

@@ -104,7 +104,7 @@ struct StoredTailTests {
                 $0.storage = .directory(directory)
                 $0.queueMemoryBytes = 64 * Self.memory
             }
-            let count = BrokerStorage.loadedCountMax + 2_000
+            let count = QueueLoader.countMax + 2_000
             var logs: [String: SessionQueue] = [:]
             try await TestBroker.run(configuration) { broker async throws in
                 let other = try await broker.connect("d", isPersistent: true)

@@ -161,13 +161,13 @@ struct ConnectionLogTests {
         will.id = MessageID(willOf: self.connection(.max, 7))
         will.stampFloor = 8
         var state = SessionState()
-        state.offlineDeadlines = OfflineDeadlines(endsAt: nil, will: will, willDueAt: 0)
-        state.mergeEpoch = 9
+        state.occasional.offlineDeadlines = OfflineDeadlines(endsAt: nil, will: will, willDueAt: 0)
+        state.occasional.mergeEpoch = 9
         let image = SessionImage.encode(state, nowMilliseconds: 0)
         let current = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0)
-        #expect(current?.offlineDeadlines?.will?.id == will.id)
-        #expect(current?.offlineDeadlines?.will?.stampFloor == 8)
-        #expect(current?.mergeEpoch == 9)
+        #expect(current?.occasional.offlineDeadlines?.will?.id == will.id)
+        #expect(current?.occasional.offlineDeadlines?.will?.stampFloor == 8)
+        #expect(current?.occasional.mergeEpoch == 9)
     }
 
     @Test("wills of different connections have different ledger keys, and a will keeps its key if a peer publishes it")

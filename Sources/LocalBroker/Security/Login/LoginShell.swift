@@ -5,34 +5,30 @@ import Support
 import Synchronization
 
 /// Carries out the steps of a `Login`, and re-authenticates a connected client.
-extension Connection {
-    private var access: AccessControl { self.shard.shared.access }
-    var passwordFile: AccessFile { self.listener.configuration.passwordFile }
-    var aclFile: AccessFile { self.listener.configuration.aclFile }
+struct LoginShell {
+    let connection: Connection
 
-    /// Whether the listener admits clients only because neither authentication nor an anonymous policy is configured.
-    var isOpenByDefault: Bool {
-        self.listener.anonymousPolicy(self.access) == nil
-            && !self.access.configuration.checksCredentials(with: self.passwordFile)
-    }
+    private var shard: Shard { self.connection.shard }
+
+    private var access: AccessControl { self.shard.shared.access }
 
     func perform(_ step: Login.Step) {
-        guard self.isOpen, let login: Login = self.login else { return }
+        guard self.connection.isOpen, let login: Login = self.connection.login else { return }
         self.shard.beginTick()
         switch step {
         case .challenge(let method, let data):
             self.sendAuth(.continueAuthentication, method, data)
-            self.core.onChallenge()
-            self.resume()
-        case .refuse(let reason, let text, let level, nil): self.refuse(reason, text, level)
-        case .refuse(let reason, let text, _, let explanation?): self.refuse(reason, text, explanation)
+            self.connection.core.onChallenge()
+            self.connection.resume()
+        case .refuse(let reason, let text, let level, nil): self.connection.refuse(reason, text, level)
+        case .refuse(let reason, let text, _, let explanation?): self.explain(reason, text, explanation)
         case .accept(let client, let identity, let method):
             self.onAccepted(client, identity, method, login.request.clientID)
         }
     }
 
     /// Refuses an MQTT 5 client with as much of an explanation as fits its maximum packet size. [MQTT-3.2.2-19]
-    private func refuse(_ reason: ReasonCode, _ text: String, _ explanation: RefusalExplanation) {
+    private func explain(_ reason: ReasonCode, _ text: String, _ explanation: RefusalExplanation) {
         for part in explanation.parts(for: reason) {
             var connAck = ConnAck(sessionPresent: false, reason: reason)
             connAck.properties.reasonString = part.text
@@ -40,16 +36,16 @@ extension Connection {
             var bytes = ByteBuffer()
             // This throws if the application's text is not a valid MQTT string.
             guard (try? Packet.connAck(connAck).encode(into: &bytes, version: .v5)) != nil,
-                bytes.readableBytes <= self.maximumPacketSize
+                bytes.readableBytes <= self.connection.maximumPacketSize
             else { continue }
             self.shard.statistics.connectionsRefused += 1
-            self.noteRefused(reason)
-            self.log(.warning, text)
-            self.append { $0.writeImmutableBuffer(bytes) }
-            self.closeAfterFlush()
+            self.connection.noteRefused(reason)
+            self.connection.log(.warning, text)
+            self.connection.append { $0.writeImmutableBuffer(bytes) }
+            self.connection.closeAfterFlush()
             return
         }
-        self.refuse(reason, text)
+        self.connection.refuse(reason, text)
     }
 
     private func onAccepted(
@@ -58,15 +54,20 @@ extension Connection {
         _ method: String?,
         _ clientID: String
     ) {
-        if self.listener.configuration.usesUserNameAsClientID {
-            if self.connect.assignedClientID != nil { self.connect.assignedClientID = clientID }
+        if self.connection.listener.configuration.usesUserNameAsClientID {
+            if self.connection.connect.assignedClientID != nil { self.connection.connect.assignedClientID = clientID }
             // A bridge may report its state only under its own client ID. The ID has just been replaced by the user
             // name, so drop a will that the new ID may not publish.
-            if self.will?.withMessage(
+            if self.connection.will?.withMessage(
                 expiry: 0,
-                { $0.isClosed(to: ClientID(text: clientID), isSparkplugAware: self.delivery.isSparkplugAware) }
+                {
+                    $0.isClosed(
+                        to: ClientID(text: clientID),
+                        isSparkplugAware: self.connection.delivery.isSparkplugAware
+                    )
+                }
             ) == true {
-                self.will = nil
+                self.connection.will = nil
             }
         }
         let authorizer: (any Authorizer)? = self.access.configuration.authorizer
@@ -74,16 +75,16 @@ extension Connection {
             clientID: clientID,
             userName: client.userName,
             grant: client.grant,
-            acl: self.aclFile,
+            acl: self.connection.aclFile,
             credential: identity.credential
         )
         if self.access.isGrantedNothing(
             client.userName,
             grant: client.grant,
-            acl: self.aclFile,
+            acl: self.connection.aclFile,
             credential: identity.credential
         ) {
-            self.log(
+            self.connection.log(
                 .warning,
                 """
                 client may use no topics: its user '\((client.userName ?? "").logged)' is not in the user directory; \
@@ -93,7 +94,7 @@ extension Connection {
         }
         var identity = identity
         if client.attachment != nil || self.access.keepsClientInfo.load(ordering: .relaxed) {
-            identity.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
+            identity.info = self.connection.makeClientInfo(userName: client.userName, attachment: client.attachment)
         }
         if client.userName != nil || rules != nil || authorizer != nil || method != nil
             || identity.info != nil || identity.topics != nil || client.expiresAt != nil
@@ -107,20 +108,20 @@ extension Connection {
                 authorizer: authorizer,
                 method: method
             )
-            self.authorization.grant(access)
+            self.connection.authorization.grant(access)
         }
-        self.authorizeWill { connection, isAllowed in
-            guard isAllowed || connection.continuesWithoutWill() else {
-                connection.refuse(.notAuthorized, "client refused: not authorized to publish to its will topic")
+        self.authorizeWill { isAllowed in
+            guard isAllowed || self.continuesWithoutWill() else {
+                self.connection.refuse(.notAuthorized, "client refused: not authorized to publish to its will topic")
                 return
             }
             let request = Shard.SessionRequest(
                 clientID: ClientID(text: clientID),
-                isCleanStart: connection.connect.isCleanStart,
-                expirySeconds: connection.connect.grantedSessionExpiry,
+                isCleanStart: self.connection.connect.isCleanStart,
+                expirySeconds: self.connection.connect.grantedSessionExpiry,
                 userName: client.userName
             )
-            connection.shard.attach(connection, request)
+            self.shard.attach(self.connection, request)
         }
     }
 
@@ -134,44 +135,58 @@ extension Connection {
         return self.shard.eventLoop.now + .milliseconds(Int64(clamping: max(end, now) - now))
     }
 
-    private func authorizeWill(_ body: @escaping (Connection, Bool) -> Void) {
-        guard self.will != nil, let access = self.clientAccess, access.isRestricted,
-            let will: Will = self.login?.request.connect.will
-        else { return body(self, true) }
+    private func authorizeWill(_ body: @escaping (Bool) -> Void) {
+        guard self.connection.will != nil, let access = self.connection.clientAccess, access.isRestricted,
+            let will: Will = self.connection.login?.request.connect.will
+        else { return body(true) }
         let decision = Array(will.topic.utf8).withUnsafeBytes {
             access.decision(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
         }
         switch decision {
-        case .allowed: body(self, true)
-        case .denied: body(self, false)
-        case .unknown:
-            let check = TopicCheck(
-                kind: TopicCheck.kind(will.qos, will.retain),
-                topic: Array(will.topic.utf8)
-            )
-            self.evaluate(will, check, access) { connection, responses, _ in
-                if connection.isOpen { body(connection, responses[check] ?? false) }
+        case .allowed: body(true)
+        case .denied: body(false)
+        case .unknown: self.consult(about: will, access, body)
+        }
+    }
+
+    /// Checks a will with the authorizer, and then with the publish hook. `body` is not called if the client is gone.
+    private func consult(about will: Will, _ access: ClientAccess, _ body: @escaping (Bool) -> Void) {
+        let check = TopicCheck(kind: TopicCheck.kind(will.qos, will.retain), topic: Array(will.topic.utf8))
+        let runHook: () -> Void = { self.connection.hooks(of: access)?.runHook(about: will, then: body) ?? body(true) }
+        let ruling = check.topic.withUnsafeBytes {
+            access.ruleDecision(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
+        }
+        guard ruling == .unknown else { return runHook() }
+        self.connection.queryAuthorizer([check], access) { connection, responses, isComplete in
+            // Release the decision, because a held decision never expires and would apply to the client's first
+            // message.
+            access.releaseHeld()
+            guard connection.isOpen else { return }
+            // Report "server busy", because many clients do not retry after "not authorized".
+            guard isComplete else {
+                return connection.refuse(.serverBusy, "client refused: authorization of its will timed out")
             }
+            if responses[check] == true { runHook() } else { body(false) }
         }
     }
 
     /// Drops a forbidden will if it only reports a bridge's state, so that the bridge can connect, as with mosquitto.
     /// Any other client relies on its will, and is refused.
     private func continuesWithoutWill() -> Bool {
-        guard let will = self.will, will.isConnectionState else { return false }
-        self.will = nil
+        guard let will = self.connection.will, will.isConnectionState else { return false }
+        self.connection.will = nil
         let topic = String(decoding: will.topic, as: UTF8.self).logged
-        self.log(.notice, "will discarded: client is not authorized to publish to '\(topic)'")
+        self.connection.log(.notice, "will discarded: client is not authorized to publish to '\(topic)'")
         return true
     }
 
     // MARK: AUTH
 
     func onAuth(_ auth: Auth) throws(ProtocolError) {
-        if self.core.phase == .authenticating, let login: Login = self.login {
-            return try login.onAuth(auth) { self.core.onAuthResponse() }
+        if self.connection.core.phase == .authenticating, let login: Login = self.connection.login {
+            return try login.onAuth(auth) { self.connection.core.onAuthResponse() }
         }
-        guard let access = self.clientAccess, let method = access.method else {
+        guard let access = self.connection.clientAccess, let method = access.method else {
             preconditionFailure("the core let AUTH through where no method was agreed on")
         }
         try self.onReauth(auth, access, method)
@@ -189,16 +204,16 @@ extension Connection {
                 clientID: access.clientID,
                 userName: access.userName,
                 password: nil,
-                version: self.version,
-                remoteAddress: self.remoteAddress,
-                listener: self.listener.configuration.name,
-                certificateName: self.remote.certificateName,
-                certificate: self.certificate,
+                version: self.connection.version,
+                remoteAddress: self.connection.remoteAddress,
+                listener: self.connection.listener.configuration.name,
+                certificateName: self.connection.remote.certificateName,
+                certificate: self.connection.certificate,
                 authenticationMethod: method,
                 connect: access.identity.info?.connect
             )
-            guard let begun = self.access.beginExchange(method, request, passwords: self.passwordFile) else {
-                self.endForAccess(.notAuthorized, "its authentication method is no longer available")
+            guard let begun = self.access.beginExchange(method, request, passwords: self.connection.passwordFile) else {
+                self.connection.endForAccess(.notAuthorized, "its authentication method is no longer available")
                 return
             }
             exchange = begun
@@ -206,11 +221,11 @@ extension Connection {
         }
         exchange.onData(
             auth.properties.authenticationData,
-            from: self.remote.origin,
+            from: self.connection.remote.origin,
             access: self.access,
             loop: self.shard.eventLoop
         ) { outcome in
-            guard self.isOpen, access.exchange === exchange else { return }
+            guard self.connection.isOpen, access.exchange === exchange else { return }
             self.shard.beginTick()
             self.onReauthOutcome(outcome, access, method)
         }
@@ -223,17 +238,17 @@ extension Connection {
             .decided(.explained(let reason, let explanation, _), _):
             // A failed re-authentication must end the connection. [MQTT-4.12.1-2]
             let isAllowed = reason.isAllowed(in: .disconnect, from: .server)
-            self.endForAccess(isAllowed ? reason : .notAuthorized, explanation)
+            self.connection.endForAccess(isAllowed ? reason : .notAuthorized, explanation)
         case .decided(.accepted(let client, let identity), let data):
             guard client.userName.map({ UserName($0) }) == access.userName.map({ UserName($0) }) else {
-                self.endForAccess(.notAuthorized, "it re-authenticated as a different user")
+                self.connection.endForAccess(.notAuthorized, "it re-authenticated as a different user")
                 return
             }
             access.exchange = nil
             self.sendAuth(.success, method, data)
             var identity = identity
             if access.identity.info != nil || client.attachment != nil {
-                identity.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
+                identity.info = self.connection.makeClientInfo(userName: client.userName, attachment: client.attachment)
             }
             access.update(
                 identity: identity,
@@ -243,12 +258,12 @@ extension Connection {
                     clientID: access.clientID,
                     userName: client.userName,
                     grant: client.grant,
-                    acl: self.aclFile,
+                    acl: self.connection.aclFile,
                     credential: identity.credential
                 )
             )
-            self.scheduleIdleCheck()
-            self.reauthorizeTopics()
+            self.connection.scheduleIdleCheck()
+            self.connection.reauthorizeTopics()
         }
     }
 
@@ -256,7 +271,19 @@ extension Connection {
         var auth = Auth(reason: reason)
         auth.properties.authenticationMethod = method
         auth.properties.authenticationData = data
-        self.respond(.auth(auth))
+        self.connection.respond(.auth(auth))
+    }
+}
+
+extension Connection {
+    var passwordFile: AccessFile { self.listener.configuration.passwordFile }
+
+    var aclFile: AccessFile { self.listener.configuration.aclFile }
+
+    /// Whether the listener admits clients only because neither authentication nor an anonymous policy is configured.
+    var isOpenByDefault: Bool {
+        self.listener.anonymousPolicy(self.shard.shared.access) == nil
+            && !self.shard.shared.access.configuration.checksCredentials(with: self.passwordFile)
     }
 
     /// Disconnects a client that is no longer allowed to be connected.

@@ -22,7 +22,7 @@ import Synchronization
 /// awaitPeer, awaitPeers
 /// end of the tick:
 ///   post the messages        ------>  append them to the outlet       ------>  deliver or store
-///   requestPeerPromise       ------>  whenPeersHave creates the wait
+///   request                  ------>  whenPeersHave creates the wait
 ///                                     PeerOutlet.onFinished           <------  confirm
 /// onPeersHave                <------  PeerWait.review: quorum reached
 /// send PUBACK or PUBREC
@@ -43,7 +43,7 @@ import Synchronization
 /// - If the outbox cannot be written, the outcome is `failed`. The connection treats that like any failed write.
 ///
 /// An acknowledgement to a peer never waits for another peer, because two nodes could then wait for each other. A
-/// message that is passed on to a further node is stored in the outbox instead (`Shard.storeForwarded`).
+/// message that is passed on to a further node is stored in the outbox instead (`PeerConfirmations.storeForwarded`).
 ///
 /// Owned by the shard's event loop.
 final class PeerPromise {
@@ -84,14 +84,17 @@ struct PeerPromises {
     fileprivate var lastNumber: UInt64 = 0
 }
 
-/// Waiting for peers before acknowledging a message. `PeerPromise` explains the mechanism.
-extension Shard {
+/// Waits for peers before a message is acknowledged. `PeerPromise` explains the mechanism.
+struct PeerConfirmations {
+    let shard: Shard
+    private var shared: BrokerShared { self.shard.shared }
+
     /// Adds the receiver to the peers that this tick's promise waits for.
     func awaitPeer(_ receiver: CrossShardBuffer.Receiver) {
         if receiver.kind == .allPeers {
-            self.peerPromises.hasRetained = true
+            self.shard.peerPromises.hasRetained = true
         } else {
-            self.peerPromises.peers.insert(receiver.slot)
+            self.shard.peerPromises.peers.insert(receiver.slot)
         }
     }
 
@@ -100,7 +103,7 @@ extension Shard {
     /// - Returns: whether there are any peers.
     func awaitAllPeers() -> Bool {
         guard self.shared.peerCount.load(ordering: .relaxed) > 0 else { return false }
-        self.peerPromises.awaitsAllPeers = true
+        self.shard.peerPromises.awaitsAllPeers = true
         return true
     }
 
@@ -113,44 +116,44 @@ extension Shard {
     }
 
     func awaitPeers() -> PeerPromise {
-        let promise = self.peerPromises.promise ?? PeerPromise()
-        self.peerPromises.promise = promise
-        self.beginTick()
+        let promise = self.shard.peerPromises.promise ?? PeerPromise()
+        self.shard.peerPromises.promise = promise
+        self.shard.beginTick()
         return promise
     }
 
     /// Called at the end of a tick. Asks the link shard to report when the peers have the tick's messages.
-    func requestPeerPromise() {
+    func request() {
         defer {
-            if !self.peerPromises.peers.isEmpty { self.peerPromises.peers.removeAll(keepingCapacity: true) }
-            self.peerPromises.awaitsAllPeers = false
-            self.peerPromises.hasRetained = false
+            if !self.shard.peerPromises.peers.isEmpty { self.shard.peerPromises.peers.removeAll(keepingCapacity: true) }
+            self.shard.peerPromises.awaitsAllPeers = false
+            self.shard.peerPromises.hasRetained = false
         }
-        guard let promise = self.peerPromises.promise.take() else { return }
-        self.peerPromises.lastNumber += 1
-        let number = self.peerPromises.lastNumber
-        self.peerPromises.open[number] = promise
-        let peers = self.peerPromises.awaitsAllPeers ? nil : self.peerPromises.peers
-        let hasRetained: Bool = self.peerPromises.hasRetained
+        guard let promise = self.shard.peerPromises.promise.take() else { return }
+        self.shard.peerPromises.lastNumber += 1
+        let number = self.shard.peerPromises.lastNumber
+        self.shard.peerPromises.open[number] = promise
+        let peers = self.shard.peerPromises.awaitsAllPeers ? nil : self.shard.peerPromises.peers
+        let hasRetained: Bool = self.shard.peerPromises.hasRetained
         let messages: Int = promise.messages
-        guard self.index != Self.linkShard else {
+        guard self.shard.index != Shard.linkShard else {
             self.whenPeersHave(peers, messages: messages, hasRetained: hasRetained) { self.onPeersHave(number, $0) }
             return
         }
-        self.delivery.postCrossShardBuffers()
+        self.shard.delivery.postCrossShardBuffers()
         let mailboxes = self.shared.mailboxes
-        let index = self.index
-        mailboxes[Self.linkShard].post(
+        let index = self.shard.index
+        mailboxes[Shard.linkShard].post(
             .command {
-                $0.whenPeersHave(peers, messages: messages, hasRetained: hasRetained) { outcome in
-                    mailboxes[index].post(.command { $0.onPeersHave(number, outcome) })
+                $0.confirmations.whenPeersHave(peers, messages: messages, hasRetained: hasRetained) { outcome in
+                    mailboxes[index].post(.command { $0.confirmations.onPeersHave(number, outcome) })
                 }
             }
         )
     }
 
     private func onPeersHave(_ number: UInt64, _ outcome: PeerPromise.Outcome) {
-        guard let promise = self.peerPromises.open.removeValue(forKey: number) else { return }
+        guard let promise = self.shard.peerPromises.open.removeValue(forKey: number) else { return }
         promise.outcome = outcome
         let connections = promise.connections
         promise.connections = []
@@ -165,8 +168,8 @@ extension Shard {
     /// Stores the messages that this tick has forwarded to peers' persistent sessions. Returns false if there is no
     /// outbox.
     func storeForwarded() -> Bool {
-        let backings: [any OutletBacking] = self.peerPromises.peers.compactMap {
-            self.delivery.outlets[Int($0)]?.backing
+        let backings: [any OutletBacking] = self.shard.peerPromises.peers.compactMap {
+            self.shard.delivery.outlets[Int($0)]?.backing
         }
         for backing in backings { backing.storeUnconfirmed() }
         return !backings.isEmpty
@@ -186,9 +189,9 @@ extension Shard {
     ) {
         let receivers: Set<PeerSlot>? = hasRetained ? nil : peers
         let outlets =
-            receivers.map { $0.compactMap { self.delivery.outlets[Int($0)] } }
-            ?? self.delivery.outlets.compactMap { $0 }
-        let wait = PeerWait(shard: self, since: self.eventLoop.now, messages: messages, done)
+            receivers.map { $0.compactMap { self.shard.delivery.outlets[Int($0)] } }
+            ?? self.shard.delivery.outlets.compactMap { $0 }
+        let wait = PeerWait(shard: self.shard, since: self.shard.eventLoop.now, messages: messages, done)
         for outlet in outlets {
             let isOptional: Bool = hasRetained && peers?.contains(outlet.slot) == false
             if outlet.isOverdue {
@@ -220,28 +223,30 @@ extension Shard {
     /// Schedules the next check for stalled peers. Failed checks are counted instead of measuring time, so that a stall
     /// of this node is not blamed on its peers.
     fileprivate func scheduleStallCheck() {
-        guard !self.peerPromises.isStallCheckScheduled else { return }
-        self.peerPromises.isStallCheckScheduled = true
-        self.eventLoop.assumeIsolated().scheduleTask(in: self.shared.configuration.peerStallCheckInterval) {
-            [weak self] in
-            guard let self else { return }
-            self.peerPromises.isStallCheckScheduled = false
-            for case let outlet? in self.delivery.outlets where outlet.delaysSafeMessages {
-                outlet.onFailedStallCheck()
-                self.scheduleStallCheck()
-            }
-            for case let outlet? in self.delivery.outlets
-            where !outlet.waits.isEmpty && outlet.responsiveness.isOnProbation(at: self.eventLoop.now) {
-                self.checkTimeouts(of: outlet)
-                self.scheduleStallCheck()
-            }
+        guard !self.shard.peerPromises.isStallCheckScheduled else { return }
+        self.shard.peerPromises.isStallCheckScheduled = true
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: self.shared.configuration.peerStallCheckInterval) {
+            [weak shard] in shard?.confirmations.checkStalls()
+        }
+    }
+
+    private func checkStalls() {
+        self.shard.peerPromises.isStallCheckScheduled = false
+        for case let outlet? in self.shard.delivery.outlets where outlet.delaysSafeMessages {
+            outlet.onFailedStallCheck()
+            self.scheduleStallCheck()
+        }
+        for case let outlet? in self.shard.delivery.outlets
+        where !outlet.waits.isEmpty && outlet.responsiveness.isOnProbation(at: self.shard.eventLoop.now) {
+            self.checkTimeouts(of: outlet)
+            self.scheduleStallCheck()
         }
     }
 
     /// Ends the waits that have timed out. Called every second.
     func releaseOverdueAcknowledgements() {
-        let now = self.eventLoop.now
-        for case let outlet? in self.delivery.outlets {
+        let now = self.shard.eventLoop.now
+        for case let outlet? in self.shard.delivery.outlets {
             if let until = outlet.awaitedUntil, until <= now {
                 outlet.awaitedUntil = nil
                 outlet.releaseAll()
@@ -254,8 +259,8 @@ extension Shard {
     private static let bypassGrace: TimeAmount = .minutes(1)
 
     private func checkTimeouts(of outlet: PeerOutlet) {
-        self.beginTick()
-        let now: NIODeadline = self.eventLoop.now
+        self.shard.beginTick()
+        let now: NIODeadline = self.shard.eventLoop.now
         let normal: TimeAmount = self.shared.configuration.peerWaitMax
         let writeDelay: TimeAmount = .milliseconds(Int64(self.shared.configuration.writeDelay.settingMilliseconds))
         let timeout: TimeAmount = outlet.responsiveness.timeout(normal: normal, writeDelay: writeDelay, now: now)
@@ -276,7 +281,7 @@ extension Shard {
         self.shared.stalledPeers.set(outlet.slot, outlet.isBypassed && stall >= Self.bypassGrace)
         let count: Int = outlet.releaseWaits(begunBy: outlet.isOverdue ? now : now - timeout)
         guard count > 0 else { return }
-        self.logger.log(
+        self.shard.logger.log(
             level: wasOnProbation ? .debug : .warning,
             outlet.backing != nil
                 ? "peer acknowledgement timed out; storing its messages in the outbox"
@@ -325,14 +330,14 @@ final class PeerWait {
 
     /// Completes the wait if the quorum is reached. If the outbox replaces a peer, the outcome follows its write.
     fileprivate func review() {
-        if self.quorum.awaitsSpareCopies { self.pending?.shard.scheduleStallCheck() }
+        if self.quorum.awaitsSpareCopies { self.pending?.shard.confirmations.scheduleStallCheck() }
         guard self.quorum.isReached, let (shard, done) = self.pending.take() else { return }
         let outcome: PeerPromise.Outcome = self.quorum.isConfirmed ? .safe : .unconfirmed
         guard self.awaitsOutbox else { return done(outcome) }
-        if shard.shared.waitingPublishers.takeWriteRequest(after: &shard.journal.outboxWriteRequest) {
-            shard.skipWriteDelay()
+        if shard.shared.waitingPublishers.takeWriteRequest(after: &shard.pending.outboxWriteRequest) {
+            shard.journal.skipWriteDelay()
         }
-        let promise: StoragePromise = shard.awaitStorage()
+        let promise: StoragePromise = shard.journal.awaitStorage()
         promise.afterwards.append { done(promise.outcome == .stored && !promise.isPartial ? outcome : .failed) }
     }
 }

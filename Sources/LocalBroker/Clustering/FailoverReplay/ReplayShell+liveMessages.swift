@@ -2,30 +2,30 @@ import NIOCore
 import Protocol
 
 /// Joins live messages to a replay, in order and without duplicates. `ReplaySnapshot` has the overview.
-extension Connection {
+extension ReplayShell {
     /// Holds a live message until the replays have ended, or removes the subscriptions that got it from a replay.
     ///
     /// - Returns: false if the caller must deliver the message.
     @inline(never)
-    func interceptForReplay(
+    func intercept(
         _ message: MessageView,
         _ receiver: CrossShardBuffer.Receiver,
         retain: Bool,
         _ session: Session
     ) -> Bool {
-        guard let progress = self.replay, receiver.share == 0 else { return false }
+        guard receiver.share == 0 else { return false }
         let now = self.shard.nowMilliseconds
-        guard progress.checksMessages(now: now) else {
+        guard self.progress.checksMessages(now: now) else {
             if message.id.isPresent {
-                progress.onDelivered(exchange(&session.lastDelivered, with: message.id), now: now)
+                self.progress.onDelivered(exchange(&session.lastDelivered, with: message.id), now: now)
             }
             return false
         }
-        let matches = progress.matches(message.topic)
+        let matches = self.progress.matches(message.topic)
         let (qos, identifier) = (receiver.qos, receiver.subscriptionIdentifier)
-        if self.holdForReplay(message, qos, retain, identifier, matches, progress, session) { return true }
+        if self.holdForReplay(message, qos, retain, identifier, matches, session) { return true }
         guard matches.contains(where: { $0.hasReplayed(message, at: qos) }) else {
-            progress.onDelivered(message.id, now: now)
+            self.progress.onDelivered(message.id, now: now)
             return false
         }
         self.deliverUnreplayed(message, qos, retain, identifier, matches, session)
@@ -33,15 +33,15 @@ extension Connection {
     }
 
     /// Delivers the live messages that have waited. Those that must wait for another round are held again.
-    func releaseHeldMessages(_ progress: ReplayProgress, to session: Session) {
-        guard !progress.held.isEmpty else { return }
-        progress.takeHeld().forEachWaiting { entry, record in
+    func releaseHeldMessages(to session: Session) {
+        guard !self.progress.held.isEmpty else { return }
+        self.progress.takeHeld().forEachWaiting { entry, record in
             // The client's permissions may have changed meanwhile.
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
             let (qos, retain, identifier) = (entry.qos, entry.retain, entry.subscriptionIdentifier)
-            let matches = progress.matches(message.topic)
-            if self.holdForReplay(message, qos, retain, identifier, matches, progress, session) { return }
-            progress.onDelivered(message.id, now: self.shard.nowMilliseconds)
+            let matches = self.progress.matches(message.topic)
+            if self.holdForReplay(message, qos, retain, identifier, matches, session) { return }
+            self.progress.onDelivered(message.id, now: self.shard.nowMilliseconds)
             self.deliverUnreplayed(message, qos, retain, identifier, matches, session)
         }
     }
@@ -58,32 +58,33 @@ extension Connection {
         _ retain: Bool,
         _ identifier: UInt32,
         _ matches: [ReplaySubscriptions.Match],
-        _ progress: ReplayProgress,
         _ session: Session
     ) -> Bool {
-        guard progress.isActive || !progress.held.isEmpty else { return false }
+        guard self.progress.isActive || !self.progress.held.isEmpty else { return false }
         let pending = matches.filter { $0.isReplayed && $0.round.isPending && $0.round.covers(qos) }
         let mustStore = self.mustStore(qos, for: session)
         // A subscription is owed no message before its SUBACK, so until then even one that must be stored can wait.
         let mayWait = !mustStore || !matches.isEmpty && matches.allSatisfy { $0.round.isPending && !$0.round.isResumed }
         if mayWait {
-            guard !pending.isEmpty || !progress.sending.isEmpty || !progress.held.isEmpty else { return false }
-            if progress.held.waitingCount < self.shard.configuration.maximumQueuedMessages / 4,
-                progress.held.byteCount < self.shard.limits.queuedBytesMax / 4,
-                progress.hold(message, qos: qos, retain: retain, identifier: identifier, mustStore: mustStore)
+            guard !pending.isEmpty || !self.progress.sending.isEmpty || !self.progress.held.isEmpty else {
+                return false
+            }
+            if self.progress.held.waitingCount < self.shard.configuration.maximumQueuedMessages / 4,
+                self.progress.held.byteCount < self.shard.limits.queuedBytesMax / 4,
+                self.progress.hold(message, qos: qos, retain: retain, identifier: identifier, mustStore: mustStore)
             {
                 return true
             }
         }
         // A replay that has not begun cannot precede the message any more.
         let mustAbandon = mayWait || !pending.isEmpty
-        guard mustAbandon || progress.sending.contains(where: { !$0.isResumed }) else { return false }
-        let wasReplaying = exchange(&self.isReplaying, with: true)
-        defer { self.isReplaying = wasReplaying }
-        if !mayWait { self.queueReplays(progress, for: session) }
-        if mustAbandon { self.abandonReplays(progress, of: session) }
-        if !progress.isActive { self.releaseHeldMessages(progress, to: session) }
-        if !self.isDirty { self.shard.markDirty(self) }
+        guard mustAbandon || self.progress.sending.contains(where: { !$0.isResumed }) else { return false }
+        let wasReplaying = exchange(&self.connection.isReplaying, with: true)
+        defer { self.connection.isReplaying = wasReplaying }
+        if !mayWait { self.queueReplays(for: session) }
+        if mustAbandon { self.abandonReplays(of: session) }
+        if !self.progress.isActive { self.releaseHeldMessages(to: session) }
+        if !self.connection.isDirty { self.shard.markDirty(self.connection) }
         return false
     }
 
@@ -107,12 +108,12 @@ extension Connection {
             message.id = .absent
         }
         // This call may interrupt a publish, whose other receivers must not get the encodings cached for this copy.
-        self.delivery.beginMessage()
-        defer { self.delivery.beginMessage() }
+        self.connection.delivery.beginMessage()
+        defer { self.connection.delivery.beginMessage() }
         copy.withIdentifiers(message) { self.deliverLive($0, qos, retain, $1, session) }
     }
 
-    /// Continues the delivery that `interceptForReplay` has interrupted.
+    /// Continues the delivery that `intercept` has interrupted.
     private func deliverLive(
         _ message: MessageView,
         _ qos: QoS,
@@ -129,17 +130,17 @@ extension Connection {
             subscriptionIdentifier: identifier
         )
         if self.mustStore(qos, for: session) {
-            self.queueRetained(before: message, for: session)
-        } else if self.holdAtGate(message, receiver, retain: retain, session, &context) {
+            self.connection.retained.queueRetained(before: message, for: session)
+        } else if self.connection.retained.hold(message, receiver, retain: retain, session, &context) {
             return
         }
         if qos == .atMostOnce {
-            if self.holdBehindWills(message, retain: retain, identifier: identifier, session) { return }
-            guard self.delivery.queuesAtMostOnce(session) else {
-                return self.send(message, retain: retain, subscriptionIdentifier: identifier)
+            if self.connection.wills.hold(message, retain: retain, identifier: identifier, session) { return }
+            guard self.connection.delivery.queuesAtMostOnce(session) else {
+                return self.connection.send(message, retain: retain, subscriptionIdentifier: identifier)
             }
         }
-        self.delivery.enqueue(
+        self.connection.delivery.enqueue(
             message,
             for: session,
             qos: qos,

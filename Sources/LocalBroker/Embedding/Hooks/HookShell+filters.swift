@@ -4,35 +4,29 @@ import Protocol
 
 /// Passes the filters of SUBSCRIBE and UNSUBSCRIBE to the application's hooks. The packet is acknowledged once each
 /// filter has a decision, and the client's later packets wait until then.
-extension Connection {
+extension HookShell {
     // MARK: SUBSCRIBE
-
-    var hasSubscribeHook: Bool {
-        self.clientAccess.flatMap { self.hooks(of: $0)?.subscribe } != nil
-    }
 
     /// Passes the filters of a SUBSCRIBE that the ACL allows to the hook.
     ///
     /// - Returns: false if the hook need not be called.
     func runHook(about requests: [SubscriptionRequest], _ packet: SubscribePacket) -> Bool {
-        guard let access = self.clientAccess, let hooks = self.hooks(of: access), let hook = hooks.subscribe else {
-            return false
-        }
+        guard let hook = self.hooks.subscribe else { return false }
         // The limits are checked before the hook, and again for the filter that it returns.
         let intercepted = requests.indices.filter {
             requests[$0].reasonCode == nil && self.shard.isWithinLimits(topic: requests[$0].filter)
         }
         guard !intercepted.isEmpty else { return false }
-        let client = self.clientInfo()
+        let client = self.connection.clientInfo()
         let candidates = intercepted.map { requests[$0].subscription }
-        self.hold(for: hooks, access)
-        self.callHook(hooks, count: candidates.count) { index in
+        self.hold()
+        self.callHook(count: candidates.count) { index in
             var wanted = candidates[index]
             let verdict = try await hook(&wanted, client)
             return CheckedSubscription(verdict: verdict, subscription: wanted)
-        } then: { connection, outcomes in
-            connection.settle(intercepted, outcomes, of: requests, packet)
-            connection.resumeInput(after: hooks, access)
+        } then: { outcomes in
+            self.settle(intercepted, outcomes, of: requests, packet)
+            self.resumeInput()
         }
         return true
     }
@@ -43,7 +37,7 @@ extension Connection {
         of requests: [SubscriptionRequest],
         _ packet: SubscribePacket
     ) {
-        guard self.isOpen, let session = self.session else { return }
+        guard self.connection.isOpen, let session = self.connection.session else { return }
         var requests = requests
         for (index, outcome) in zip(intercepted, outcomes) {
             switch outcome {
@@ -57,11 +51,11 @@ extension Connection {
                 case .refuse(let reason):
                     self.shard.statistics.subscriptionsDenied += 1
                     requests[index].reasonCode = Self.reason(reason, in: .subAck)
-                case .disconnect(let reason): return self.disconnect(reason, becauseOf: "subscription")
+                case .disconnect(let reason): return self.end(reason, becauseOf: "subscription")
                 }
             }
         }
-        self.subscribe(session, to: requests, packet)
+        self.connection.subscribe(session, to: requests, packet)
     }
 
     private func changed(_ subscription: Subscription) -> SubscriptionRequest {
@@ -70,17 +64,9 @@ extension Connection {
         return request
     }
 
-    private func disconnect(_ reason: ReasonCode, becauseOf cause: String) {
-        self.log(.info, "disconnecting client: requested by the \(cause) hook")
-        self.disconnect(Self.reason(reason, in: .disconnect))
-    }
-
-    /// Makes the client's later packets wait for the hook.
-    private func hold(for hooks: ClientHooks, _ access: ClientAccess) {
-        hooks.isRunning = true
-        self.authorization.checkNextMessage()
-        access.isAuthorizing = true
-        self.stall(for: hooks)
+    private func end(_ reason: ReasonCode, becauseOf cause: String) {
+        self.connection.log(.info, "disconnecting client: requested by the \(cause) hook")
+        self.connection.disconnect(Self.reason(reason, in: .disconnect))
     }
 
     // MARK: UNSUBSCRIBE
@@ -90,21 +76,24 @@ extension Connection {
     ///
     /// - Returns: false if no hook needs to be called.
     func runHook(about requests: [UnsubscriptionRequest], packetID: UInt16, _ session: Session) -> Bool {
-        guard let access = self.clientAccess, let hooks = self.hooks(of: access) else { return false }
         let isKnown = requests.map { session.state.subscriptions[FilterKey($0.filter)] != nil }
-        guard hooks.unsubscribe != nil || hooks.subscribe != nil && isKnown.contains(false) else { return false }
-        let (subscribe, unsubscribe, client) = (hooks.subscribe, hooks.unsubscribe, self.clientInfo())
+        guard self.hooks.unsubscribe != nil || self.hooks.subscribe != nil && isKnown.contains(false) else {
+            return false
+        }
+        let (subscribe, unsubscribe, client) = (
+            self.hooks.subscribe, self.hooks.unsubscribe, self.connection.clientInfo()
+        )
         let filters = requests.map { String(decoding: $0.filter, as: UTF8.self) }
-        self.hold(for: hooks, access)
-        self.callHook(hooks, count: filters.count) { index in
+        self.hold()
+        self.callHook(count: filters.count) { index in
             // The subscribe hook is called only to rewrite the filter as it did for SUBSCRIBE. Its verdict is ignored.
             var subscription = Subscription(filter: filters[index], maximumQoS: .exactlyOnce)
             let verdict = try await unsubscribe?(filters[index], client) ?? .accept
             if verdict == .accept, !isKnown[index] { _ = try await subscribe?(&subscription, client) }
             return CheckedSubscription(verdict: verdict, subscription: subscription)
-        } then: { connection, outcomes in
-            connection.settle(outcomes, of: requests, packetID: packetID)
-            connection.resumeInput(after: hooks, access)
+        } then: { outcomes in
+            self.settle(outcomes, of: requests, packetID: packetID)
+            self.resumeInput()
         }
         return true
     }
@@ -114,7 +103,7 @@ extension Connection {
         of requests: [UnsubscriptionRequest],
         packetID: UInt16
     ) {
-        guard self.isOpen, let session = self.session else { return }
+        guard self.connection.isOpen, let session = self.connection.session else { return }
         var requests = requests
         for (index, outcome) in outcomes.enumerated() {
             switch outcome {
@@ -126,11 +115,11 @@ extension Connection {
                 case .accept: requests[index].filter = Array(checked.subscription.filter.utf8)
                 case .drop: requests[index].reasonCode = .success
                 case .refuse(let reason): requests[index].reasonCode = Self.reason(reason, in: .unsubAck)
-                case .disconnect(let reason): return self.disconnect(reason, becauseOf: "unsubscription")
+                case .disconnect(let reason): return self.end(reason, becauseOf: "unsubscription")
                 }
             }
         }
-        self.unsubscribe(session, from: requests, packetID: packetID)
+        self.connection.unsubscribe(session, from: requests, packetID: packetID)
     }
 }
 

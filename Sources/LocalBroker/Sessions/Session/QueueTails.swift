@@ -8,7 +8,10 @@ import Synchronization
 ///
 /// The tail is read in pages as the client consumes the earlier messages. A connected client will soon consume its
 /// messages, so more of them stay in memory than for an offline one.
-extension Shard {
+struct QueueTails {
+    let shard: Shard
+    private var shared: BrokerShared { self.shard.shared }
+
     /// A connected client's messages may use this many times `queueMemoryBytes`. This leaves room for bursts from many
     /// publishers.
     private static let connectedFactor = 256
@@ -21,14 +24,17 @@ extension Shard {
     /// Whether the next message for a stored session, which has about `size` bytes, belongs to its tail.
     @inline(never)
     func continuesInTail(_ session: Session, size: Int) -> Bool {
-        if let memory = BridgeQueue(session, shard: self)?.tailThreshold {
+        if let memory = BridgeQueue(session, shard: self.shard)?.tailThreshold {
             return session.state.queue.continuesInTail(memory: memory)
         }
         guard session.connection != nil else {
             let memory: Int = self.offlineQueueBytes
             return size > memory || session.state.queue.continuesInTail(memory: memory)
         }
-        let memory = min(self.shared.configuration.queueMemoryBytes * Self.connectedFactor, self.limits.queuedBytesMax)
+        let memory = min(
+            self.shared.configuration.queueMemoryBytes * Self.connectedFactor,
+            self.shard.limits.queuedBytesMax
+        )
         return session.state.queue.continuesInTail(memory: memory)
     }
 
@@ -36,14 +42,14 @@ extension Shard {
     private var offlineQueueBytes: Int {
         let configured: Int = self.shared.configuration.queueMemoryBytes
         guard self.shared.configuration.showsStorage else { return configured }
-        guard self.limits.memoryLevel == 0 else { return 0 }
+        guard self.shard.limits.memoryLevel == 0 else { return 0 }
         let budget = MemoryBudget(markBytes: self.shared.memoryMarkBytes.load(ordering: .relaxed))
-        return min(configured, budget.queueBytes(sessions: self.sessions.count * self.shared.shardCount))
+        return min(configured, budget.queueBytes(sessions: self.shard.sessions.count * self.shared.shardCount))
     }
 
     /// Moves the queues of offline sessions out of memory, because memory is short. They stay on disk.
     func spillOfflineQueues() {
-        for session in self.sessions.values where session.connection == nil && session.phase == .present {
+        for session in self.shard.sessions.values where session.connection == nil && session.phase == .present {
             self.shrinkQueue(of: session)
         }
     }
@@ -58,7 +64,7 @@ extension Shard {
     /// arrive from another node at once.
     func evictQueue(of session: Session) {
         guard session.state.storedNumber != 0, session.state.queue.waitingMemory > Self.residentBytesMax else { return }
-        self.whenStored {
+        self.shard.journal.whenStored {
             guard session.phase == .present, session.connection == nil else { return }
             session.state.queue.moveToTail(memory: 0)
         }
@@ -66,7 +72,7 @@ extension Shard {
 
     /// Stores a message for a session without keeping it in memory.
     @inline(never)
-    func enqueueInTail(
+    func enqueue(
         _ message: MessageView,
         for session: Session,
         _ qos: QoS,
@@ -74,8 +80,8 @@ extension Shard {
         _ subscriptionIdentifier: UInt32,
         _ share: UInt16
     ) {
-        let number = self.delivery.storedNumber(of: message, for: session)
-        let record = self.delivery.storedRecord(of: message)
+        let number = self.shard.delivery.storedNumber(of: message, for: session)
+        let record = self.shard.delivery.storedRecord(of: message)
         var entry = SessionQueue.Entry(
             offset: 0,
             length: UInt32(record.count),
@@ -85,21 +91,21 @@ extension Shard {
             subscriptionIdentifier: subscriptionIdentifier
         )
         session.state.queue.appendToTail(&entry, storedAs: number, expiry: message.expiry)
-        self.storeUndeferred(Stored.Delivery(entry, session), record: record, of: session)
+        self.shard.journal.storeUndeferred(Stored.Delivery(entry, session), record: record, of: session)
     }
 
     /// Reads the next messages of the tail if there is room for them.
     @inline(__always)
-    func readTail(of session: Session) {
+    func read(of session: Session) {
         if session.state.queue.tail.count > 0 { self.readSome(of: session) }
     }
 
     @inline(never)
     private func readSome(of session: Session) {
-        let bridge: BridgeQueue? = BridgeQueue(session, shard: self)
+        let bridge: BridgeQueue? = BridgeQueue(session, shard: self.shard)
         var memory: Int = bridge?.residentBytes ?? self.shared.configuration.queueMemoryBytes
         // Read less when memory is low, because all clients may fetch their queues at once.
-        if self.limits.memoryLevel > 0 { memory = min(memory, Self.residentBytesMax) }
+        if self.shard.limits.memoryLevel > 0 { memory = min(memory, Self.residentBytesMax) }
         guard !session.isReadingTail, session.phase == .present,
             session.state.queue.wantsPage(memory: memory)
         else { return }
@@ -107,12 +113,12 @@ extension Shard {
         let tail = session.state.queue.tail
         let number = session.state.storedNumber
         let last = session.state.queue.lastMessage
-        let mailbox = self.shared.mailboxes[self.index]
-        let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
+        let mailbox = self.shared.mailboxes[self.shard.index]
+        let bound = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
         let bytesMax: Int = bridge?.pageBytes ?? (session.connection == nil ? memory / 2 : memory * Self.pageFactor)
         let countMax = tail.messageCount(filling: bytesMax)
         let payloads: StoredPayloads? = self.shared.storage?.payloads
-        self.read(
+        self.shard.journal.read(
             TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax, payloads: payloads) {
                 page in
                 mailbox.post(
@@ -122,8 +128,8 @@ extension Shard {
                         let awaitsReplica: Bool =
                             bound.value.isBridge && shard.shared.storage?.hasReplicas == true
                             && page.contains { $0.delivery.qos == QoS.exactlyOnce.rawValue }
-                        shard.afterStorage(ifNeeded: awaitsReplica) {
-                            shard.take(page, for: bound.value, number: number, after: tail.after, last: last)
+                        shard.journal.afterStorage(ifNeeded: awaitsReplica) {
+                            shard.tails.take(page, for: bound.value, number: number, after: tail.after, last: last)
                         }
                     }
                 )
@@ -138,27 +144,30 @@ extension Shard {
     ///   - last: the session's highest message number at that time.
     private func take(_ page: [StoredMessage], for session: Session, number: UInt64, after: UInt64, last: UInt64) {
         // The session may have ended, or moved to another shard, which reads for itself.
-        guard self.sessions.contains(session) else { return }
+        guard self.shard.sessions.contains(session) else { return }
         session.isReadingTail = false
         guard session.state.storedNumber == number, session.state.queue.tail.count > 0 else { return }
-        guard session.state.queue.tail.after == after else { return self.readTail(of: session) }
+        guard session.state.queue.tail.after == after else { return self.read(of: session) }
         if page.isEmpty, session.state.queue.lastMessage == last { self.abandonTail(of: session) }
         for message in page {
             session.state.queue.removeFromTail(message.delivery)
             self.append(message, to: session)
         }
-        self.trim(session)
+        self.shard.queueLimits.trim(session)
         session.connection?.pump()
-        self.readTail(of: session)
+        self.read(of: session)
     }
 
     /// Reads the whole tail into memory, because the session migrates or its queue is replaced.
-    func readCompleteTail(of session: Session, _ done: @escaping () -> Void) {
+    func readAll(of session: Session, _ done: @escaping () -> Void) {
         guard session.state.queue.tail.count > 0 else { return done() }
-        let mailbox = self.shared.mailboxes[self.index]
-        let bound = NIOLoopBound((session: session, cutover: session.cutover, done: done), eventLoop: self.eventLoop)
+        let mailbox = self.shared.mailboxes[self.shard.index]
+        let bound = NIOLoopBound(
+            (session: session, cutover: session.cutover, done: done),
+            eventLoop: self.shard.eventLoop
+        )
         let bytesMax: Int = 1 << 20
-        self.read(
+        self.shard.journal.read(
             TailRead(
                 session: session.state.storedNumber,
                 after: session.state.queue.tail.after,
@@ -178,10 +187,10 @@ extension Shard {
                                 continue
                             }
                             session.state.queue.removeFromTail(message.delivery)
-                            shard.append(message, to: session)
+                            shard.tails.append(message, to: session)
                         }
-                        if page.isEmpty { shard.abandonTail(of: session) }
-                        shard.readCompleteTail(of: session, done)
+                        if page.isEmpty { shard.tails.abandonTail(of: session) }
+                        shard.tails.readAll(of: session, done)
                     }
                 )
             }
@@ -189,7 +198,7 @@ extension Shard {
     }
 
     private func abandonTail(of session: Session) {
-        self.logger.error(
+        self.shard.logger.error(
             "queued messages are missing from storage; they will not be delivered",
             metadata: ["client": "\(session.clientID.text.logged)", "count": "\(session.state.queue.tail.count)"]
         )
@@ -208,7 +217,7 @@ extension Shard {
         }
         guard !isRead else { return }
         let key = StorageKey.delivery(session: message.delivery.session, message: message.delivery.message)
-        self.store(.delete(key))
+        self.shard.journal.store(.delete(key))
         // The unreadable message leaves a gap in the packet identifiers.
         session.state.queue.hasGaps = true
     }
@@ -217,7 +226,7 @@ extension Shard {
     /// in that state.
     func appendEarly(_ early: SessionQueue, to session: Session) {
         let early = early.withoutRepeated(session.state.failedPrimary)
-        if early.waitingCount > 0 { self.queueRetained(for: session) }
+        if early.waitingCount > 0 { self.shard.queueRetained(for: session) }
         self.appendAndStore(early, to: session)
     }
 
@@ -226,13 +235,13 @@ extension Shard {
         guard session.state.queue.tail.count > 0 else {
             session.state.queue.appendWaiting(of: messages)
             // The messages must be stored before the next one arrives, because numbers must increase along the queue.
-            return self.storeEarly(session)
+            return self.shard.storeEarly(session)
         }
         messages.forEachWaiting { entry, record in
             var entry = entry
-            let number = self.number(record, behind: session.state.queue.lastMessage)
+            let number = self.shard.number(record, behind: session.state.queue.lastMessage)
             session.state.queue.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
-            self.store(entry, record: record, of: session)
+            self.shard.store(entry, record: record, of: session)
         }
     }
 }

@@ -2,17 +2,25 @@ import NIOCore
 import Protocol
 import Synchronization
 
-extension Shard {
+/// Counts the messages that sessions lose, and reports them to the log and the application.
+struct DropReporter {
+    let shard: Shard
+
+    /// The sessions that have lost messages within the last second.
+    struct Recent {
+        fileprivate var sessions: [Session] = []
+    }
+
     /// Records QoS 1 or 2 messages that a session will not get. They are counted at once. Attributing them to the
     /// client takes more CPU time, so after the first discard that is done only once a second.
     func noteDiscarded(_ count: Int = 1, of session: Session, _ reason: DiscardReason) {
         guard count > 0 else { return }
         self.beginDrops(of: session)
-        guard let pending: Int = session.drops?.discarded[reason] else {
-            session.drops?.discarded[reason] = 0
+        guard let pending: Int = session.occasional.drops?.discarded[reason] else {
+            session.occasional.drops?.discarded[reason] = 0
             return self.report(discarded: count, of: session, reason)
         }
-        session.drops?.discarded[reason] = pending + count
+        session.occasional.drops?.discarded[reason] = pending + count
         self.discards.count(count, reason)
     }
 
@@ -53,16 +61,52 @@ extension Shard {
         self.attribute(discarded: count, to: session, reason)
     }
 
-    func attribute(discarded count: Int, to session: Session, _ reason: DiscardReason) {
+    private func attribute(discarded count: Int, to session: Session, _ reason: DiscardReason) {
         guard count > 0 else { return }
-        self.discards.add(count, for: session.clientID.text, reason, on: self.eventLoop, self.logger)
+        self.discards.add(count, for: session.clientID.text, reason, on: self.shard.eventLoop, self.shard.logger)
     }
 
-    private var discards: DiscardLog { self.shared.discards.withLock { $0 } }
+    private var discards: DiscardLog { self.shard.shared.discards.withLock { $0 } }
 
     /// Reports the drops and discards that are still waiting for their timers. Call it when the shard stops.
-    func flushDiscards() {
+    func flush() {
         self.reportDrops()
-        self.discards.logSummary(self.logger)
+        self.discards.logSummary(self.shard.logger)
+    }
+
+    private static let dropsTime = TimeAmount.seconds(1)
+
+    /// Records that messages for a client were dropped.
+    func noteDropped(_ count: Int = 1, of session: Session, _ cause: DroppedMessages.Cause) {
+        session.bridge?.countDropped(count)
+        if self.shard.events.wants(.dropped) {
+            self.shard.events.add(DroppedMessages(clientID: session.clientID.text, count: count, cause: cause))
+        }
+        self.beginDrops(of: session)
+        session.occasional.drops?.add(count, cause)
+        if cause == .queueFull { self.noteDiscarded(count, of: session, .queueFull) }
+    }
+
+    private func beginDrops(of session: Session) {
+        guard session.occasional.drops == nil else { return }
+        session.occasional.drops = RecentDrops()
+        self.shard.recentDrops.sessions.append(session)
+        guard self.shard.recentDrops.sessions.count == 1 else { return }
+        let bound = NIOLoopBound(self.shard, eventLoop: self.shard.eventLoop)
+        self.shard.eventLoop.scheduleTask(in: Self.dropsTime) { bound.value.drops.reportDrops() }
+    }
+
+    private func reportDrops() {
+        let sessions = self.shard.recentDrops.sessions
+        self.shard.recentDrops.sessions = []
+        for session in sessions {
+            let clientID = session.clientID.text
+            for (reason, count) in session.occasional.drops?.discarded ?? [:] {
+                self.attribute(discarded: count, to: session, reason)
+            }
+            for messages in session.occasional.drops.take()?.messages(for: clientID) ?? [] {
+                self.shard.events.notify(.dropped(messages), of: clientID)
+            }
+        }
     }
 }

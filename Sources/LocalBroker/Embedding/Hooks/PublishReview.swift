@@ -2,38 +2,6 @@ import NIOCore
 import Protocol
 import Support
 
-/// The application's hooks, and the state of their calls for one client. Owned by the connection's event loop.
-final class ClientHooks {
-    let publish: PublishHook?
-    let subscribe: (@Sendable (inout Subscription, ClientInfo) async throws -> SubscribeVerdict)?
-    let unsubscribe: (@Sendable (String, ClientInfo) async throws -> SubscribeVerdict)?
-    let timeout: TimeAmount
-
-    /// The batch of messages that is being collected for the publish hook, or processed by it.
-    @exclusivity(unchecked) var review: PublishReview?
-    /// Whether a task is calling a hook. Meanwhile, all the client's packets wait, except acknowledgements.
-    @exclusivity(unchecked) var isRunning = false
-    /// Whether the connection is stalled solely because of a hook.
-    var hasStalled = false
-    /// Whether unprocessed input is waiting after the packets that the hook is processing.
-    var hasHeldBack = false
-
-    /// Whether new packets must wait, to preserve their order.
-    var isBusy: Bool { self.isRunning || self.review != nil }
-
-    /// Returns nil if there are no hooks.
-    init?(_ hooks: BrokerHooks) {
-        guard !hooks.isEmpty else { return nil }
-        self.publish = hooks.publish
-        self.subscribe = hooks.subscribe
-        self.unsubscribe = hooks.unsubscribe
-        self.timeout = max(.seconds(1), hooks.timeout.settingTime)
-    }
-}
-
-@available(*, unavailable)
-extension ClientHooks: Sendable {}
-
 /// The fields needed to acknowledge a PUBLISH, whatever happens to the message.
 struct PublishedPacket: Sendable {
     /// The QoS that the publisher used.

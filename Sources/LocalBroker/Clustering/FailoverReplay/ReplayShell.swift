@@ -3,19 +3,27 @@ import Protocol
 import Synchronization
 
 /// Begins and ends the rounds that give a client the messages that its previous connection missed.
-extension Connection {
-    func beginReplay(for session: Session) {
-        guard let replay = self.delivery.recorder?.replay, !self.isBridgeLink else { return }
+struct ReplayShell {
+    let connection: Connection
+    let progress: ReplayProgress
+
+    var shard: Shard { self.connection.shard }
+
+    /// Begins to follow a connection's subscriptions, and gives a resumed session its replay.
+    static func begin(on connection: Connection, for session: Session) {
+        guard let replay = connection.delivery.recorder?.replay, !connection.isBridgeLink else { return }
         let subscriber = ReplaySubscriber(
-            key: ReplaySubscriber.Key(process: replay.process, connection: self.number),
+            key: ReplaySubscriber.Key(process: replay.process, connection: connection.number),
             identity: ReplaySubscriber.hash(session.state.userName?.text ?? "", session.clientID.text)
         )
-        self.replay = ReplayProgress(subscriber, replay: replay, now: self.shard.nowMilliseconds)
+        let progress = ReplayProgress(subscriber, replay: replay, now: connection.shard.nowMilliseconds)
+        connection.replayProgress = progress
         let resumed = session.state.subscriptions.map {
             ReplayRound.Subscription(filter: $0.key.bytes, options: $0.value.options, identifier: $0.value.identifier)
         }
-        guard let round = self.beginRound(resumed, isResumed: true, of: session) else { return }
-        self.shard.whenPeersKnowRoutes { self.request(round) { _ in } }
+        let shell = ReplayShell(connection: connection, progress: progress)
+        guard let round = shell.beginRound(resumed, isResumed: true, of: session) else { return }
+        shell.shard.whenPeersKnowRoutes { shell.request(round) { _ in } }
     }
 
     /// - Returns: a round that must be passed to `request`; nil if there is nothing to replay.
@@ -34,21 +42,21 @@ extension Connection {
     }
 
     private func beginRound(_ all: [ReplayRound.Subscription], isResumed: Bool, of session: Session) -> ReplayRound? {
-        guard let progress = self.replay else { return nil }
-        let subscriptions = all.filter { progress.replay.overlaps($0.filter) }
+        let subscriptions = all.filter { self.progress.replay.overlaps($0.filter) }
         guard !subscriptions.isEmpty else { return nil }
         let now = self.shard.nowMilliseconds
-        self.announce(subscriptions, progress, of: session)
-        progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
+        self.announce(subscriptions, of: session)
+        self.progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
         session.followsReplay = true
-        guard progress.acceptsRounds(now: now) else { return nil }
+        guard self.progress.acceptsRounds(now: now) else { return nil }
         let round = ReplayRound(isResumed: isResumed)
-        let added = progress.add(subscriptions, to: round)
+        let added = self.progress.add(subscriptions, to: round)
         // A resumed session that queues QoS 0 messages needs no replay, because its queue already has them.
         guard !isResumed || !self.shard.limits.queuesAtMostOnce else { return nil }
-        let mayHaveTicket = progress.hasTicket || progress.replay.mayHaveTicket(for: progress.subscriber, now: now)
-        guard progress.isPending || mayHaveTicket && !added.isEmpty else { return nil }
-        progress.begin(round, for: added)
+        let mayHaveTicket =
+            self.progress.hasTicket || self.progress.replay.mayHaveTicket(for: self.progress.subscriber, now: now)
+        guard self.progress.isPending || mayHaveTicket && !added.isEmpty else { return nil }
+        self.progress.begin(round, for: added)
         return round
     }
 
@@ -58,14 +66,14 @@ extension Connection {
     /// - Parameter acknowledge: runs before any replayed message is sent. It gets the topics whose retained values are
     ///   part of the replay.
     func request(_ round: ReplayRound, acknowledge: @escaping (ReplayedValues) -> Void) {
-        guard let progress = self.replay else { return }
+        guard self.connection.replayProgress === self.progress else { return }
         let finish = NIOLoopBound<(FailoverReplay.Grant?) -> Void>(
             { self.onGrant($0, for: round, acknowledge: acknowledge) },
             eventLoop: self.shard.eventLoop
         )
         let (shared, mailbox) = (self.shard.shared, self.shard.shared.mailboxes[self.shard.index])
         // The mark and the stored data change while the node runs.
-        progress.replay.fitBudget(to: shared.replayBytes)
+        self.progress.replay.fitBudget(to: shared.replayBytes)
         let query = ReplayQuery(
             subscriptions: round.pending ?? [],
             isOnlyAtMostOnce: round.isResumed,
@@ -73,22 +81,22 @@ extension Connection {
             wallTime: self.shard.wallMilliseconds,
             value: { shared.retained.entry(topic: $0) }
         )
-        let request = FailoverReplay.Request(subscriber: progress.subscriber, query: query) { grant in
+        let request = FailoverReplay.Request(subscriber: self.progress.subscriber, query: query) { grant in
             mailbox.post(.command { _ in finish.value(grant) })
         }
-        progress.replay.onEvent(.request(request))
+        self.progress.replay.onEvent(.request(request))
     }
 
     /// Ends the replays of a connection that is closing.
     ///
     /// - Returns: the waiting live messages that were not replayed. None of them needs to be stored.
-    func stopReplays(_ progress: ReplayProgress, of session: Session) -> SessionQueue {
-        self.abandonReplays(progress, of: session)
-        progress.queuedCopies = nil
+    func stopReplays(of session: Session) -> SessionQueue {
+        self.abandonReplays(of: session)
+        self.progress.queuedCopies = nil
         var unsent = SessionQueue()
-        progress.takeHeld().forEachWaiting { entry, record in
+        self.progress.takeHeld().forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record),
-                !progress.matches(message.topic).contains(where: { $0.hasReplayed(message, at: entry.qos) })
+                !self.progress.matches(message.topic).contains(where: { $0.hasReplayed(message, at: entry.qos) })
             else { return }
             unsent.append(message, qos: entry.qos, retain: entry.retain, subscriptionIdentifier: 0)
         }
@@ -97,23 +105,23 @@ extension Connection {
 
     private func onGrant(_ grant: FailoverReplay.Grant?, for round: ReplayRound, acknowledge: (ReplayedValues) -> Void)
     {
-        guard let session = self.session, let progress = self.replay else { return }
+        guard let session = self.connection.session, self.connection.replayProgress === self.progress else { return }
         let cursor = round.isPending && self.shard.limits.memoryLevel == 0 ? grant?.cursor : nil
         if let grant {
-            progress.hasTicket = true
-            if cursor == nil || !grant.isComplete { self.noteIncompleteReplay(progress) }
+            self.progress.hasTicket = true
+            if cursor == nil || !grant.isComplete { self.noteIncompleteReplay() }
         }
-        progress.onGranted(cursor, for: round, now: self.shard.nowMilliseconds)
+        self.progress.onGranted(cursor, for: round, now: self.shard.nowMilliseconds)
         session.mayBeReplaying = true
-        self.whileReplaying {
+        self.connection.whileReplaying {
             acknowledge(cursor?.values ?? ReplayedValues())
             // From SUBACK on, the session is owed its live messages, so they cannot stay in memory only.
-            guard self.session === session, progress.holdsMessagesToStore else { return }
-            self.queueReplays(progress, for: session)
-            self.releaseHeldMessages(progress, to: session)
+            guard self.connection.session === session, self.progress.holdsMessagesToStore else { return }
+            self.queueReplays(for: session)
+            self.releaseHeldMessages(to: session)
         }
-        self.pump()
-        self.watchReplay(progress)
+        self.connection.pump()
+        self.watchReplay()
     }
 }
 

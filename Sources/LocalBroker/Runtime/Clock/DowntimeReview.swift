@@ -39,18 +39,22 @@ extension Broker {
     }
 }
 
-extension Shard {
+/// Applies the downtime of `DowntimeState` to the messages and sessions of a shard.
+struct DowntimeReview {
+    let shard: Shard
+    private var shared: BrokerShared { self.shard.shared }
+
     /// The time against which the expiry of a queued message is checked.
     func expiryTime(ofMessage number: UInt64) -> UInt64 {
         let state: DowntimeState = self.shared.downtime
         let isLoaded: Bool = number != 0 && number <= state.lastLoadedMessage.load(ordering: .relaxed)
-        return self.nowMilliseconds + (isLoaded ? state.extraAge.load(ordering: .relaxed) : 0)
+        return self.shard.nowMilliseconds + (isLoaded ? state.extraAge.load(ordering: .relaxed) : 0)
     }
 
     /// Applies newly confirmed downtime to messages and sessions. Must be called every second on one shard.
     ///
     /// - Returns: the date to store; nil until the sessions are loaded.
-    func reviewDowntime(date: UInt64, monotonicMilliseconds: UInt64) -> UInt64? {
+    func review(date: UInt64, monotonicMilliseconds: UInt64) -> UInt64? {
         let elapsed: UInt64 = monotonicMilliseconds - self.shared.clock.startMilliseconds
         let (increase, stored): (Downtime.Increase?, UInt64?) = self.shared.downtime.state.withLock { state in
             let peers: [UInt64] = state.peerLeads.map { min(date.shifted(by: $0), Downtime.unknownDate) }
@@ -60,13 +64,13 @@ extension Shard {
             )
         }
         guard let increase, increase != Downtime.Increase() else { return stored }
-        self.logger.notice(
+        self.shard.logger.notice(
             "the date shows how long the host was off; counting that time towards message and session expiry",
             metadata: ["added": "\(max(increase.messages, increase.sessions) / 1_000) s"]
         )
         self.shared.downtime.extraAge.add(increase.messages, ordering: .relaxed)
         if increase.messages > 0 { self.ageRetained(by: increase.messages) }
-        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.countDowntime(increase) }) }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.downtime.countDowntime(increase) }) }
         return stored
     }
 
@@ -74,52 +78,56 @@ extension Shard {
 
     /// Works in turns, because it may have to store every session again.
     private func countDowntime(_ increase: Downtime.Increase, from first: Int = 0) {
-        self.beginTick()
+        self.shard.beginTick()
         let next = first + Self.downtimeSlotsPerTurn
-        for case let session? in Array(self.sessions.slots.prefix(next).dropFirst(first))
-        where increase.sessions > 0 && session.origin == .loadedOffline && session.isAsLoaded
-            && session.endDue < .distantFuture && self.sessions[session.clientID] === session
+        for case let session? in Array(self.shard.sessions.slots.prefix(next).dropFirst(first))
+        where increase.sessions > 0 && session.lifecycle.origin == .loadedOffline && session.isAsLoaded
+            && session.timers.endDue < .distantFuture && self.shard.sessions[session.clientID] === session
         {
             self.shortenExpiry(of: session, by: increase.sessions)
         }
-        if next < self.sessions.slots.count { return self.afterPause { self.countDowntime(increase, from: next) } }
+        if next < self.shard.sessions.slots.count {
+            return self.shard.afterPause { self.countDowntime(increase, from: next) }
+        }
         guard increase.messages > 0 else { return }
-        self.purgeExpired(self.sessions.values.filter { $0.state.queue.waitingCount > 0 }.map(\.clientID)[...])
+        self.purgeExpired(self.shard.sessions.values.filter { $0.state.queue.waitingCount > 0 }.map(\.clientID)[...])
     }
 
     private func shortenExpiry(of session: Session, by milliseconds: UInt64) {
-        let remaining = UInt64(clamping: (session.endDue - self.now).nanoseconds / 1_000_000)
+        let remaining = UInt64(clamping: (session.timers.endDue - self.shard.now).nanoseconds / 1_000_000)
         let left: UInt64 = remaining - min(remaining, milliseconds)
         let lifetime: UInt64 = (UInt64(session.state.expirySeconds) + session.state.postponedEndSeconds) * 1_000
-        let end: UInt64 = self.nowMilliseconds + left
-        session.endDue = self.due(at: end)
-        self.storeSession(session, disconnectedAt: max(1, end - min(end, lifetime)))
-        // Changing this count invalidates the session's pending timer.
-        session.disconnects += 1
-        self.onTimer(of: session)
+        let end: UInt64 = self.shard.nowMilliseconds + left
+        session.timers.end(at: self.shard.due(at: end))
+        self.shard.storeSession(session, disconnectedAt: max(1, end - min(end, lifetime)))
+        session.timers.invalidate()
+        self.shard.onTimer(of: session)
     }
 
     /// Deletes the loaded messages that have expired, one page at a time. Otherwise a migration or restart would make
     /// them valid again.
     private func purgeExpired(_ clients: ArraySlice<ClientID>, from position: QueueScan.Position? = nil) {
-        let clients: ArraySlice<ClientID> = clients.drop { self.sessions[$0]?.state.storedNumber ?? 0 == 0 }
-        guard let client: ClientID = clients.first, let session: Session = self.sessions[client] else { return }
+        let clients: ArraySlice<ClientID> = clients.drop { self.shard.sessions[$0]?.state.storedNumber ?? 0 == 0 }
+        guard let client: ClientID = clients.first, let session: Session = self.shard.sessions[client] else { return }
         let last: UInt64 = self.shared.downtime.lastLoadedMessage.load(ordering: .relaxed)
         var scan = QueueScan(queue: "", topicFilter: nil, queuedBefore: nil, purges: true, limit: .max)
         scan.expiredBy = self.expiryTime(ofMessage: last)
         scan.position = position ?? QueueScan.Position(after: 0, through: last)
-        let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
-        QueueScanStep(scan, of: session, on: self) { outcome in
+        let bound = NIOLoopBound(self.shard, eventLoop: self.shard.eventLoop)
+        QueueScanStep(scan, of: session, on: self.shard) { outcome in
             guard case .part(let part) = outcome else {
                 bound.eventLoop.scheduleTask(in: .milliseconds(100)) {
-                    bound.value.purgeExpired(clients.dropFirst() + [client])
+                    bound.value.downtime.purgeExpired(clients.dropFirst() + [client])
                 }
                 return
             }
             bound.value.statistics.droppedExpired += UInt64(part.deleted)
             bound.eventLoop.scheduleTask(in: .microseconds(200)) {
                 let continues: Bool = part.next != nil && bound.value.sessions[client]?.state.storedNumber ?? 0 != 0
-                bound.value.purgeExpired(continues ? clients : clients.dropFirst(), from: continues ? part.next : nil)
+                bound.value.downtime.purgeExpired(
+                    continues ? clients : clients.dropFirst(),
+                    from: continues ? part.next : nil
+                )
             }
         }.run()
     }
@@ -134,7 +142,7 @@ extension Shard {
             entry.withRecord { (record: UnsafeRawBufferPointer) -> Void in
                 guard var message: MessageView = MessageRecord.read(record) else { return }
                 message.expiry = max(1, expiry - min(expiry, milliseconds))
-                self.store(message, in: store, origin: .peer, replacing: entry)
+                self.shard.store(message, in: store, origin: .peer, replacing: entry)
             }
         }
     }

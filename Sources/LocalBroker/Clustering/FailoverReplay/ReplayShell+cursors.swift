@@ -3,105 +3,106 @@ import Protocol
 import Synchronization
 
 /// Sends the messages of a connection's replay cursors. `ReplaySnapshot` has the overview.
-extension Connection {
+extension ReplayShell {
     /// For how long a client may leave its replay unread while the budget is nearly used up.
     private static let unreadTimeout: TimeAmount = .seconds(2)
 
     /// Sends replayed messages while the client keeps up, and the waiting live messages after the last one.
     ///
     /// - Returns: whether all replays have ended.
-    func pumpReplay(_ progress: ReplayProgress, to session: Session) -> Bool {
-        while let round = progress.sending.first {
+    func pump(to session: Session) -> Bool {
+        while let round = self.progress.sending.first {
             guard round.cursor?.isAtEnd == false else {
-                progress.end(round, now: self.shard.nowMilliseconds)
+                self.progress.end(round, now: self.shard.nowMilliseconds)
                 continue
             }
-            guard self.acceptsReplayedMessage(for: session), self.takeReplayTurn() else { return false }
-            self.shard.replayTurns.spend(self.sendNext(of: round, progress, to: session) + ReplayTurns.stepBytes)
+            guard self.acceptsReplayedMessage(for: session), self.connection.takeReplayTurn() else { return false }
+            self.shard.replayTurns.spend(self.sendNext(of: round, to: session) + ReplayTurns.stepBytes)
         }
-        if !session.state.queue.hasUnsent { progress.queuedCopies = nil }
-        guard !progress.isPending else { return false }
-        self.releaseHeldMessages(progress, to: session)
+        if !session.state.queue.hasUnsent { self.progress.queuedCopies = nil }
+        guard !self.progress.isPending else { return false }
+        self.releaseHeldMessages(to: session)
         return true
     }
 
     /// Copies the rest of the replays into the session's queue, because a live message is about to be stored there.
     /// They may fill half of the queue, so that they displace no acknowledged message.
-    func queueReplays(_ progress: ReplayProgress, for session: Session) {
+    func queueReplays(for session: Session) {
         let shard = self.shard
         // A resumed session's replay has only QoS 0 messages, which are sent behind the queue anyway.
-        for round in progress.sending where !round.isResumed {
-            let copies = progress.queuedCopies ?? ReplayBudget.Reservation(of: progress.replay.budget)
-            progress.queuedCopies = copies
+        for round in self.progress.sending where !round.isResumed {
+            let copies = self.progress.queuedCopies ?? ReplayBudget.Reservation(of: self.progress.replay.budget)
+            self.progress.queuedCopies = copies
             var hasRoom = shard.limits.memoryLevel == 0
             while round.cursor?.isAtEnd == false {
                 guard hasRoom, shard.limits.retainedQueueBudget.isAvailable(at: shard.now),
                     session.state.queue.waitingCount < shard.configuration.maximumQueuedMessages / 2,
                     session.state.queue.byteCount < shard.limits.queuedBytesMax / 2
-                else { return self.abandonReplays(progress, of: session) }
-                let bytes = self.sendNext(of: round, progress, to: session, isPaced: false)
+                else { return self.abandonReplays(of: session) }
+                let bytes = self.sendNext(of: round, to: session, isPaced: false)
                 shard.limits.retainedQueueBudget.spend(bytes + ReplayTurns.stepBytes)
                 hasRoom = copies.grow(by: bytes + SessionQueue.entryBytes)
             }
-            progress.end(round, now: shard.nowMilliseconds)
+            self.progress.end(round, now: shard.nowMilliseconds)
         }
     }
 
     /// Ends all replays early. The caller must release the live messages that wait for them.
-    func abandonReplays(_ progress: ReplayProgress, of session: Session) {
-        if !progress.sending.isEmpty {
-            self.noteIncompleteReplay(progress)
+    func abandonReplays(of session: Session) {
+        if !self.progress.sending.isEmpty {
+            self.noteIncompleteReplay()
             // The replays may not have reached the retained values that they were to provide.
             session.state.retained.updateAll { $0.replayed = ReplayedValues() }
         }
-        progress.endAllRounds(now: self.shard.nowMilliseconds)
+        self.progress.endAllRounds(now: self.shard.nowMilliseconds)
     }
 
-    func noteIncompleteReplay(_ progress: ReplayProgress) {
-        if !exchange(&progress.hasCountedOverflow, with: true) { self.shard.note(.failoverReplay, self.metadata) }
+    func noteIncompleteReplay() {
+        if !exchange(&self.progress.hasCountedOverflow, with: true) {
+            self.shard.note(.failoverReplay, self.connection.metadata)
+        }
     }
 
     /// Ends the replays of a client that does not read, if others need their memory.
-    func watchReplay(_ progress: ReplayProgress) {
-        guard !progress.sending.isEmpty, !exchange(&progress.isWatched, with: true) else { return }
-        let steps = progress.steps
+    func watchReplay() {
+        guard !self.progress.sending.isEmpty, !exchange(&self.progress.isWatched, with: true) else { return }
+        let steps = self.progress.steps
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.unreadTimeout) {
-            progress.isWatched = false
-            guard self.replay === progress, let session = self.session else { return }
-            guard progress.steps == steps, !self.shard.replayTurns.isWaiting(self.id), progress.replay.budget.isTight
+            self.progress.isWatched = false
+            guard self.connection.replayProgress === self.progress, let session = self.connection.session else {
+                return
+            }
+            guard self.progress.steps == steps, !self.shard.replayTurns.isWaiting(self.connection.id),
+                self.progress.replay.budget.isTight
             else {
-                return self.watchReplay(progress)
+                return self.watchReplay()
             }
             self.shard.beginTick()
-            self.abandonReplays(progress, of: session)
-            self.pump()
+            self.abandonReplays(of: session)
+            self.connection.pump()
         }
     }
 
     private func acceptsReplayedMessage(for session: Session) -> Bool {
-        self.acceptsMessages && session.phase == .present
+        self.connection.acceptsMessages && session.phase == .present
             && session.state.queue.waitingCount < self.shard.retainedChunkCount
-            && session.state.queue.byteCount < self.shard.limits.queuedBytesMax / 2 && self.linkHasRoom(for: session)
+            && session.state.queue.byteCount < self.shard.limits.queuedBytesMax / 2
+            && self.connection.linkHasRoom(for: session)
     }
 
     /// Advances a round's cursor by one step.
     ///
     /// - Parameter isPaced: the connection has room, so a QoS 0 message need not be queued.
     /// - Returns: the size of the message.
-    private func sendNext(
-        of round: ReplayRound,
-        _ progress: ReplayProgress,
-        to session: Session,
-        isPaced: Bool = true
-    ) -> Int {
+    private func sendNext(of round: ReplayRound, to session: Session, isPaced: Bool = true) -> Int {
         guard let step = round.cursor?.next() else { return 0 }
-        progress.steps += 1
+        self.progress.steps += 1
         var bytes = 0
         let output: ReplayStep.Output = { message, receiver in
             bytes += MessageRecord.size(of: message)
             self.sendReplayed(message, receiver, to: session, isPaced: isPaced)
         }
-        ReplayStep(round: round, progress: progress, session: session, shard: self.shard).run(step, output)
+        ReplayStep(round: round, progress: self.progress, session: session, shard: self.shard).run(step, output)
         return bytes
     }
 
@@ -113,10 +114,12 @@ extension Connection {
         if let payload { message.setBody(payload) }
         receiver.withIdentifiers(message) { message, identifier in
             guard receiver.qos != .atMostOnce || session.state.queue.hasUnsent || !isPaced else {
-                return self.paced { self.send(message, retain: receiver.retain, subscriptionIdentifier: identifier) }
+                return self.connection.paced {
+                    self.connection.send(message, retain: receiver.retain, subscriptionIdentifier: identifier)
+                }
             }
             var context = PublishContext()
-            self.delivery.enqueue(
+            self.connection.delivery.enqueue(
                 message,
                 for: session,
                 qos: receiver.qos,
@@ -124,7 +127,7 @@ extension Connection {
                 subscriptionIdentifier: identifier,
                 &context
             )
-            self.closeGateBehindQueue(of: session)
+            self.connection.retained.closeGateBehindQueue(of: session)
         }
     }
 }
