@@ -40,11 +40,11 @@ struct MosquittoAccessPluginTests {
     @Test(
         "the options of mosquitto-go-auth are translated without revealing secrets",
         arguments: [
-            ("", "auth-acl-url: 'http://127.0.0.1:80/acl'"), ("", "auth-format: go-auth "), ("", "auth-cache: 0"),
+            ("", "auth-acl-url: http://127.0.0.1:80/acl"), ("", "auth-format: go-auth "), ("", "auth-cache: 0"),
             ("", "never per delivery"), ("auth_opt_cache true", "auth-cache: 30"),
             ("auth_opt_http_response_mode json", "auth-format: go-auth-json"),
             ("auth_opt_http_timeout 30", "auth-timeout: 9"),
-            ("auth_opt_http_with_tls true", "auth-url: 'https://127.0.0.1:80/login'"),
+            ("auth_opt_http_with_tls true", "auth-url: https://127.0.0.1:80/login"),
             ("auth_opt_backends files, http\nauth_opt_files_password_path /pw", "dunlin user import /pw"),
         ]
     )

@@ -1,3 +1,4 @@
+import ArgumentParser
 import Dunlin
 import Support
 import Testing
@@ -106,7 +107,7 @@ struct SettingsTests {
         let settings = try Self.settings(["--join", "[::1]:99"], environment: ["DUNLIN_MAX_QUEUED_BYTES": "2M"])
         let rows = settings.table.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }
         #expect(rows.count == SettingCatalogue(settings.options).settings.count + 1)
-        #expect(rows.contains(["join", "[::1]:99", "command", "line"]))
+        #expect(rows.contains(["join", "'[::1]:99'", "command", "line"]))
         #expect(rows.contains(["max-queued-bytes", "2097152", "DUNLIN_MAX_QUEUED_BYTES"]))
         #expect(rows.contains(["bind", "-", "default"]))
         #expect(rows.contains(["mqtt-port", "1883", "default"]))
@@ -116,6 +117,58 @@ struct SettingsTests {
         let shown = secure.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }
         #expect(shown.contains(["wss-port", "8084", "default"]))
         #expect(shown.contains(["anonymous", "nobody", "default"]))
+    }
+
+    @Test("every value that the table of settings shows means the same in a settings file")
+    func readBack() throws {
+        let awkward = "#a, b: 'c' "
+        var lines: [String] = []
+        for setting in SettingCatalogue(try Self.settings().options).settings
+        where !(SecretSettings.keys + [SettingCatalogue.fileKey]).contains(setting.key) {
+            let example = setting.valid?.split(separator: "such as ").last?.split(separator: " ").first
+            let words = (setting.valid ?? "").split { $0 == " " || $0 == "," }.prefix(1).map(String.init)
+            let candidates: [String] =
+                setting.kind == .toggle
+                ? [setting.text == "true" ? "false" : "true"]
+                : (setting.text == nil ? [awkward, "#", "#=90m"] : [])
+                    + [example.map(String.init), setting.text].compactMap(\.self)
+                    + words + ["1", "90m", "3M", "10.0.0.1", "a", "a/", "https://a", "true"]
+            let sample = candidates.first { text in
+                let entry = SettingEntry(key: setting.key, values: [text], source: .commandLine)
+                return (try? setting.parser.parse(entry.arguments(setting.kind))) != nil
+            }
+            guard let valid = sample else {
+                Issue.record("no sample value for \(setting.key)")
+                continue
+            }
+            let quoted = valid.quotedJSON
+            lines.append("\(setting.key): \(setting.kind == .list ? "[\(quoted), \(quoted)]" : quoted)")
+        }
+        let given = try Self.settings(file: lines.joined(separator: "\n"))
+        #expect(given.sources.count == lines.count + 1)
+        let printed = given.table.split(separator: "\n").filter { $0.contains("d.yaml line") }.compactMap { row in
+            row.firstMatch(of: /^([a-z0-9-]+) +(.*?) +d\.yaml line \d+$/).map { "\($0.1): \($0.2)" }
+        }
+        let read = try Self.settings(file: printed.joined(separator: "\n"))
+        var (first, second) = (given.options, read.options)
+        (first.limits.givenKeys, second.limits.givenKeys) = ([], [])
+        var (before, after) = ("", "")
+        dump(first, to: &before)
+        dump(second, to: &after)
+        #expect(zip(before.split(separator: "\n"), after.split(separator: "\n")).first { $0 != $1 }?.1 == nil)
+    }
+
+    @Test(
+        "a setting for topics refuses the value of a switch, a list with commas and a rule that never applies",
+        arguments: [
+            "stamp: true", "failover-replay: yes", "stamp: valve/set, alarms/#", "stamp: valve/set,alarms/#",
+            "message-expiry: valve/set=5m, state/#=1h", "message-expiry: ['#=1d', valve/#=5m]",
+            "uplink: {to: 'mqtt://hq', out: 'a, b/#'}", "bridges: {hq: {to: 'mqtt://hq', in: true}}",
+        ]
+    )
+    func filters(text: String) throws {
+        let problems = try Self.settings(file: text).problems
+        #expect(problems.contains { $0.contains("without commas") || $0.contains("has no effect") })
     }
 
     @Test("reading settings from the command line ignores subcommands, unrelated flags and everything after --")

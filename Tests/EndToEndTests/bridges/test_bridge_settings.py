@@ -52,7 +52,7 @@ def test_uplink_settings_combine_from_all_sources(run):
     # A tcp:// value must not be mistaken for a Kubernetes service variable.
     shown = rows(run("uplink: {client-id: g7}", "--uplink-in a --uplink-in b", DUNLIN_UPLINK_TO="tcp://127.0.0.1:1"))
     assert shown["uplink-client-id"] == ("g7", "n.yaml line 1")
-    assert shown["uplink-in"] == ("a, b", "command line")
+    assert shown["uplink-in"] == ("[a, b]", "command line")
     assert shown["uplink-to"] == ("tcp://127.0.0.1:1", "DUNLIN_UPLINK_TO")
 
 

@@ -318,4 +318,4 @@ def test_each_client_is_told_what_a_failover_would_cost_it(start):
 @pytest.mark.parametrize("topic_filter", ["a/#/b", "$SYS/#", "$share/g/a"])
 def test_an_invalid_failover_replay_filter_is_refused(topic_filter):
     done = command("--failover-replay", topic_filter)
-    assert done.returncode == 64 and "such as 'plant/#'" in done.stderr
+    assert done.returncode == 64 and "such as plant/#" in done.stderr

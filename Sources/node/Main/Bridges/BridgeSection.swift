@@ -98,7 +98,11 @@ struct BridgeSection {
 
     private mutating func rule(_ node: YAMLNode, _ place: String) -> BridgeRule? {
         guard let mapping: YAMLNode.Mapping = node.mapping else {
-            return self.text(node, place).map { BridgeRule($0, as: nil) }
+            guard let filter: String = self.text(node, place) else { return nil }
+            if FilterText.isPlausible(filter) { return BridgeRule(filter, as: nil) }
+            let remedy: String = "for several filters use a list, such as [a/#, b/#]; for this very filter use topics:"
+            self.report(node, place, "'\(filter)' is not valid; expected \(FilterText.valid); \(remedy)")
+            return nil
         }
         guard self.count(node) else { return nil }
         let earlierProblems: Int = self.problems.count

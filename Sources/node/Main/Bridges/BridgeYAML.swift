@@ -34,7 +34,8 @@ enum BridgeYAML {
         if let destination: String = rule.destination { options += ", as: \(Self.scalar(destination))" }
         if rule.qos != .atLeastOnce { options += ", qos: \(rule.qos.rawValue)" }
         if rule.isUrgent { options += ", urgent: true" }
-        return options.isEmpty ? Self.scalar(rule.topics) : "{topics: \(Self.scalar(rule.topics))\(options)}"
+        let isShort: Bool = options.isEmpty && FilterText.isPlausible(rule.topics)
+        return isShort ? Self.scalar(rule.topics) : "{topics: \(Self.scalar(rule.topics))\(options)}"
     }
 
     /// Quotes a string if necessary. The result is a single line that is valid in both block and flow style.

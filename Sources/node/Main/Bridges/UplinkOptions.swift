@@ -26,7 +26,7 @@ struct UplinkOptions: ParsableArguments {
     var uplinkClientId: String?
 
     @Option(help: ArgumentHelp("Topics to send to the remote broker. Repeatable.", valueName: "filter"))
-    var uplinkOut: [String] = []
+    var uplinkOut: [FilterText] = []
 
     @Option(
         help: ArgumentHelp(
@@ -34,10 +34,10 @@ struct UplinkOptions: ParsableArguments {
             valueName: "filter"
         )
     )
-    var uplinkUrgent: [String] = []
+    var uplinkUrgent: [FilterText] = []
 
     @Option(help: ArgumentHelp("Topics to receive from the remote broker. Repeatable.", valueName: "filter"))
-    var uplinkIn: [String] = []
+    var uplinkIn: [FilterText] = []
 
     @Option(
         help: ArgumentHelp("Prefix of all bridged topics at the remote broker, such as site7/.", valueName: "prefix"),
@@ -87,12 +87,13 @@ struct UplinkOptions: ParsableArguments {
             clientID: self.uplinkClientId ?? ""
         )
         let prefix: String = self.uplinkPrefix ?? ""
-        for filter in self.uplinkOut + self.uplinkUrgent.filter({ !self.uplinkOut.contains($0) }) {
+        let (outgoing, urgent): ([String], [String]) = (self.uplinkOut.map(\.text), self.uplinkUrgent.map(\.text))
+        for filter in outgoing + urgent.filter({ !outgoing.contains($0) }) {
             var rule: BridgeRule = BridgeRule(filter, as: prefix.isEmpty ? nil : prefix + filter)
-            rule.isUrgent = self.uplinkUrgent.contains(filter)
+            rule.isUrgent = urgent.contains(filter)
             bridge.outgoing.append(rule)
         }
-        for filter in self.uplinkIn {
+        for filter in self.uplinkIn.map(\.text) {
             bridge.incoming.append(BridgeRule(prefix + filter, as: prefix.isEmpty ? nil : filter))
         }
         bridge.healthTopic = self.uplinkHealthTopic

@@ -19,7 +19,7 @@ struct TranslatedSettings {
 
     /// Sets a value that does not come from a line.
     mutating func set(_ key: String, _ value: String, because reason: String? = nil) {
-        self.rows.append((key, Self.scalar(value) + (reason.map { "  # \($0)" } ?? "")))
+        self.rows.append((key, YAMLText.scalar(value) + (reason.map { "  # \($0)" } ?? "")))
     }
 
     /// Sets a value from a line, if the line exists and the setting accepts the value.
@@ -41,17 +41,11 @@ struct TranslatedSettings {
             self.hasGap = true
             return self.note(line, "ignored: \(problem)")
         }
-        let text = values.map(Self.scalar).joined(separator: ", ")
-        self.rows.append((key, (setting.kind == .list ? "[\(text)]" : text) + "  # \(line.option)"))
+        let text: String = setting.kind == .list ? YAMLText.list(values) : YAMLText.scalar(values.joined())
+        self.rows.append((key, text + "  # \(line.option)"))
     }
 
     mutating func note(_ line: MosquittoLine?, _ text: String) {
         if let line { self.notes.append((line, text)) }
-    }
-
-    private static func scalar(_ text: String) -> String {
-        let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }
-        guard !isPlain || ["", "-", "null"].contains(text.lowercased()) else { return text }
-        return "'\(text.replacing("'", with: "''"))'"
     }
 }

@@ -1,7 +1,7 @@
 /// Accepts `a,b` for several values of a list setting.
 enum CommaLists {
     /// The list settings whose values are split. Other lists hold paths or user names, which may contain commas.
-    private static let keys: Set<String> = ["join", "protocol-version", "ws-origin", "ws-trusted-proxy"]
+    static let keys: Set<String> = ["join", "protocol-version", "ws-origin", "ws-trusted-proxy"]
     /// The maximum number of values, because the argument parser's time grows quadratically with their number.
     private static let valuesMax: Int = 1000
 

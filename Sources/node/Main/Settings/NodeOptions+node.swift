@@ -29,7 +29,7 @@ extension NodeOptions {
         node.replicas = self.replicas.replicas
         node.withoutReplica = self.replicas.withoutReplica
         node.broker.failoverWillDelay = self.replicas.failoverWillDelay.seconds.map { .seconds($0) }
-        node.failoverReplayFilters = self.replicas.failoverReplay
+        node.failoverReplayFilters = self.replicas.failoverReplay.map(\.text)
         node.failoverReplay = .seconds(self.replicas.failoverReplayTime)
         node.failoverReplayBytes = self.replicas.failoverReplayBytes
         node.zone = self.replicas.zone

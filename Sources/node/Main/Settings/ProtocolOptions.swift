@@ -1,6 +1,7 @@
 import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
+import Support
 
 /// Choices that MQTT leaves to the broker.
 struct ProtocolOptions: OptionsWithTraits {
@@ -56,7 +57,7 @@ struct ProtocolOptions: OptionsWithTraits {
             valueName: "filter"
         )
     )
-    var stamp: [StampFilter] = []
+    var stamp: [ClientTopicFilter] = []
 
     // Receive Maximum and the topic aliases are not reloadable, because they have been announced to clients.
     @Option(
@@ -103,8 +104,14 @@ struct ProtocolOptions: OptionsWithTraits {
     var shareStrategy = BrokerConfiguration.standard.shareStrategy
 
     var conflicts: [String] {
-        self.maxKeepAliveMqtt3 && self.maxKeepAlive == nil
-            ? ["max-keep-alive-mqtt3 needs max-keep-alive"] : []
+        let hidden: [String] = self.messageExpiry.enumerated().compactMap { index, value in
+            self.messageExpiry[..<index].first { $0.covers(value) }.map {
+                "message-expiry: the rule for \(value.rule.filter.logged) has no effect, because the rule for "
+                    + "\($0.rule.filter.logged) comes first; put the more specific rule first"
+            }
+        }
+        let lacksMaximum: Bool = self.maxKeepAliveMqtt3 && self.maxKeepAlive == nil
+        return hidden + (lacksMaximum ? ["max-keep-alive-mqtt3 needs max-keep-alive"] : [])
     }
 
     func apply(to configuration: inout BrokerConfiguration) {

@@ -50,10 +50,9 @@ struct ReplicaOptions: OptionsWithTraits {
         help: ArgumentHelp(
             "Replay messages on these topics to subscribers that lose their connection in a failover. Repeatable.",
             valueName: "filter"
-        ),
-        transform: Self.replayFilter
+        )
     )
-    var failoverReplay: [String] = []
+    var failoverReplay: [ClientTopicFilter] = []
 
     @Option(
         help: ArgumentHelp(
@@ -72,13 +71,6 @@ struct ReplicaOptions: OptionsWithTraits {
         transform: Number.bytes(ClusterNodeConfiguration.replayBytesRange)
     )
     var failoverReplayBytes: Int = 16 << 20
-
-    private static func replayFilter(_ text: String) throws -> String {
-        guard FailoverReplay.isValid(filter: text) else {
-            throw ValidationError("expected a topic filter outside $SYS and $share, such as 'plant/#'")
-        }
-        return text
-    }
 
     /// Settings that have no effect.
     ///

@@ -14,12 +14,14 @@ struct SettingCatalogue {
         /// The name in the file: the flag without its dashes.
         var key: String
         var kind: Kind
-        /// The value as text; nil if there is none.
-        var text: String?
+        /// The value as text, or the values of a list.
+        var values: [String] = []
         /// A description of the valid values; nil if the description is available only from a parsing error.
         var valid: String?
         /// The type that declares the setting and parses its values.
         var parser: any ParsableArguments.Type = NodeOptions.self
+
+        var text: String? { self.values.isEmpty ? nil : self.values.joined(separator: ", ") }
     }
 
     /// The key of the file's own path, which the file cannot set.
@@ -31,7 +33,7 @@ struct SettingCatalogue {
     let traits: SettingTraits
     private let indices: [String: Int]
 
-    /// - Parameter options: parsed options. Their values become `Setting.text`.
+    /// - Parameter options: parsed options. Their values become `Setting.values`.
     init(_ options: some ParsableArguments) {
         var settings: [Setting] = []
         var traits = SettingTraits()
@@ -60,7 +62,7 @@ struct SettingCatalogue {
                     Setting(
                         key: Self.key(label),
                         kind: Self.kind(of: value),
-                        text: Self.text(of: value),
+                        values: Self.values(of: value),
                         valid: setting.valid
                     )
                 )
@@ -79,14 +81,11 @@ struct SettingCatalogue {
         value is Bool ? .toggle : value is [Any] ? .list : .value
     }
 
-    private static func text(of value: Any) -> String? {
-        if let list = value as? [Any] {
-            return list.isEmpty ? nil : list.compactMap { Self.text(of: $0) }.joined(separator: ", ")
-        }
+    private static func values(of value: Any) -> [String] {
+        if let list = value as? [Any] { return list.flatMap(Self.values) }
         let mirror = Mirror(reflecting: value)
-        if mirror.displayStyle == .optional { return mirror.children.first.flatMap { Self.text(of: $0.value) } }
-        if let argument = value as? any ExpressibleByArgument { return argument.defaultValueDescription }
-        return "\(value)"
+        if mirror.displayStyle == .optional { return mirror.children.flatMap { Self.values(of: $0.value) } }
+        return [(value as? any ExpressibleByArgument)?.defaultValueDescription ?? "\(value)"]
     }
 
     /// The key that was probably meant. It may be written like a flag or a variable.

@@ -96,9 +96,20 @@ struct Settings {
         } + self.listenerItems + self.bridges.rows
     }
 
-    /// `items` as a table.
+    /// `items` as a table, with the values as a settings file has them.
     var table: String {
-        let rows: [[String]] = self.items.map { [$0.setting, $0.value?.escaped ?? "-", $0.from ?? "default"] }
+        let catalogue = SettingCatalogue(self.options)
+        let rows: [[String]] = self.items.map { item in
+            let value: String? = item.value.map { Self.written($0, of: catalogue[item.setting]) }
+            return [item.setting, value ?? "-", item.from ?? "default"]
+        }
         return TextTable.render([["setting", "value", "from"]] + rows)
+    }
+
+    private static func written(_ text: String, of setting: SettingCatalogue.Setting?) -> String {
+        // Without quotes, a file refuses the placeholder of a secret.
+        guard let setting, text != BridgeYAML.hidden else { return text.escaped }
+        let isList: Bool = setting.values.count > 1 && !CommaLists.keys.contains(setting.key)
+        return isList ? YAMLText.list(setting.values) : YAMLText.scalar(text)
     }
 }
