@@ -41,7 +41,7 @@ package final class BridgeSessionConnection {
     package var subscriptions: [(filter: String, qos: QoS)] {
         var all: [(filter: String, qos: QoS)] = []
         for (filter, held) in self.session?.state.subscriptions ?? HeldSubscriptions()
-        where !filter.bytes.starts(with: MissedRetained.prefix) {
+        where !filter.bytes.starts(with: MissedRetained.prefix) && !filter.bytes.starts(with: SeenRetained.prefix) {
             all.append((String(decoding: filter.bytes, as: UTF8.self), QoS(rawValue: held.options.qos) ?? .atMostOnce))
         }
         return all.sorted { $0.filter < $1.filter }

@@ -54,11 +54,13 @@ struct MissedRetained {
         guard change.stamp != 0, !self.queue.bridge.holdsDeadLetters else { return }
         var summary: Summary = self.summary
         if let topic: [UInt8] = change.deletedTopic {
-            guard summary.deletions < Self.deletionsMax, self.addMarker(Self.deletionPrefix + topic) else { return }
+            guard summary.deletions < Self.deletionsMax, self.queue.setMarker(Self.deletionPrefix + topic) else {
+                return
+            }
             summary.deletions += 1
         } else {
             if change.stamp < summary.stamps?.lowerBound ?? .max {
-                self.addMarker(Self.prefix + String(change.stamp).utf8)
+                self.queue.setMarker(Self.prefix + String(change.stamp).utf8)
             }
             summary.stamps = (change.stamp...change.stamp).spanning(summary.stamps)
         }
@@ -103,8 +105,9 @@ struct MissedRetained {
     /// Adds a marker for a retained will that is forwarded although its client may still be connected on the other side
     /// of a network partition.
     func addPresumedWill(_ will: MessageView) {
-        guard will.retain, self.queue.session.state.subscriptions.count < Self.deletionsMax else { return }
-        self.addMarker(Self.willPrefix + will.topic)
+        guard will.retain, self.queue.session.state.subscriptions.count < Self.deletionsMax + SeenRetained.countMax
+        else { return }
+        self.queue.setMarker(Self.willPrefix + will.topic)
     }
 
     /// Resends the current values of all topics with a will marker after a merge. The session's copy on the other side
@@ -135,7 +138,7 @@ struct MissedRetained {
         shard.shared.routes.apply(change.operations)
     }
 
-    func withholdImported() { self.addMarker(Self.importMarker) }
+    func withholdImported() { self.queue.setMarker(Self.importMarker) }
 
     /// Sends the imported values that the remote broker has not replaced.
     func resendImported() {
@@ -174,19 +177,6 @@ struct MissedRetained {
         return summary
     }
 
-    /// Adds a marker, and returns whether it is new. A marker matches no topic, and so needs no route.
-    @discardableResult
-    private func addMarker(_ filter: [UInt8]) -> Bool {
-        let session: Session = self.queue.session
-        let held: HeldSubscription = HeldSubscription(options: Shard.options(ofEachRouteOf: session), identifier: 0)
-        guard filter.count <= UInt16.max,
-            session.state.subscriptions.updateValue(held, forKey: FilterKey(filter)) == nil
-        else { return false }
-        session.state.filterBytes += filter.count
-        self.queue.shard.storeSubscription(filter, held, of: session, retainedFrom: nil)
-        return true
-    }
-
     private func sendDeletion(of topic: [UInt8], rules: [HeldSubscriptions.Element]) {
         let shard: Shard = self.queue.shard
         // The queue copies the message before the closure returns.
@@ -213,6 +203,17 @@ struct MissedRetained {
 
 extension BridgeQueue {
     var missedRetained: MissedRetained { MissedRetained(queue: self) }
+
+    /// Adds or changes a marker, and returns whether it is new. A marker matches no topic, and so needs no route.
+    @discardableResult
+    func setMarker(_ filter: [UInt8], value: UInt32 = 0) -> Bool {
+        guard filter.count <= UInt16.max else { return false }
+        let held = HeldSubscription(options: Shard.options(ofEachRouteOf: self.session), identifier: value)
+        let old: HeldSubscription? = self.session.state.subscriptions.updateValue(held, forKey: FilterKey(filter))
+        if old == nil { self.session.state.filterBytes += filter.count }
+        if old?.identifier != value { self.shard.storeSubscription(filter, held, of: self.session, retainedFrom: nil) }
+        return old == nil
+    }
 
     /// The subscriptions that are not markers.
     var outgoingSubscriptions: [HeldSubscriptions.Element] {

@@ -50,10 +50,12 @@ struct RemoteRetained {
             // A default expiry is not a change. Publishing the value again would also restart the interval.
             let hasDefaultExpiry: Bool = expiry != 0 && queue.shard.delivery.ingress?.rules.lifetime(of: message) != nil
             if difference > Self.expiryToleranceMilliseconds, !hasDefaultExpiry { isUnchanged = false }
+        } else if queue.shard.delivery.ingress?.rules.lifetime(of: message) != nil {
+            isUnchanged = SeenRetained(queue: queue).contains(message)
         }
         guard !isFromRemote, self.outgoingFilters.contains(where: message.matches) else { return !isUnchanged }
         let isQueued: Bool = self.queuedTopics.contains(StableHash.hash(message.topic))
-        guard let stamp: HybridTimestamp = store.stamp(topic: message.topic) else { return !isQueued }
+        guard let stamp: HybridTimestamp = store.stamp(topic: message.topic) else { return !isQueued && !isUnchanged }
         if isQueued || stamp.rawValue >= self.firstUnsentStamp { return false }
         self.hasLocalTopics = true
         return (self.isExact || isImported) && !isUnchanged

@@ -117,6 +117,23 @@ def test_a_bridge_does_not_take_the_default_expiry_for_a_changed_retained_value(
             assert reader.receive().payload == b"off"
 
 
+def test_a_retained_command_that_has_expired_here_does_not_return_over_the_bridge(cluster, tmp_path):
+    with remote_broker("mosquitto", tmp_path) as remote:
+        for name in ("same", "changed"):
+            mosquitto_pub(remote, f"short/{name}", "old", qos=1, retain=True)
+        hq = {"to": f"mqtt://{remote.host}", "in": ["short/#"]}
+        flags = [*FLAGS, "--data", str(tmp_path / "data"), *configure(tmp_path / "site.yaml", hq=hq)]
+        site = cluster.node(flags=flags)
+        wait_for_subscription(remote, site, "short/probe")
+        wait_for_expiry(site)
+        site.terminate()
+        # At QoS 0 the remote broker queues nothing, so the change arrives only as its stored value.
+        mosquitto_pub(remote, "short/changed", "new", retain=True)
+        site = cluster.node(flags=[flag.replace("=1s", "=1h") for flag in flags])
+        until(lambda: retained(site, "short/changed") == b"new", "the stored values have arrived")
+        assert retained(site, "short/same") is None
+
+
 def test_rules_are_read_from_flags_variables_and_files(tmp_path):
     path = tmp_path / "dunlin.yaml"
     path.write_text('message-expiry: ["a=b/#=5m", "#=1d"]\n')

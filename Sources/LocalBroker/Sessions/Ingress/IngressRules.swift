@@ -28,6 +28,8 @@ struct IngressRules: Sendable {
         return self.lifetimes.first { message.matches($0.filter) }?.milliseconds
     }
 
+    func hasLifetime(forTopicOf message: MessageView) -> Bool { self.lifetimes.contains { message.matches($0.filter) } }
+
     func stamps(_ topic: UnsafeRawBufferPointer) -> Bool { self.stampedTopics.contains(topic) }
 
     /// Writes the message's properties into an empty buffer, with `stamp` in place of any stamp that it has. The new
