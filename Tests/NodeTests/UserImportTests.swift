@@ -61,6 +61,20 @@ struct ImportPlanTests {
         #expect(split.roles.map(\.role.read) == [[], [], [], ["a/b"]])
     }
 
+    @Test("a permission that repeats an earlier rule is not imported, whatever its priority", arguments: [true, false])
+    func repeated(firstAllows: Bool) throws {
+        let plan = try ImportPlan.parse(
+            """
+            {"defaultACLAccess":{}, "clients":[], "roles":[{"rolename":"r","acls":[
+             {"acltype":"publishClientSend","topic":"a/b","allow":\(firstAllows),"priority":0},
+             {"acltype":"publishClientSend","topic":"a/+","allow":false,"priority":5},
+             {"acltype":"publishClientSend","topic":"a/b","allow":true,"priority":9}]}]}
+            """
+        )
+        let role = try #require(plan.roles.last).role
+        #expect(role.write.isEmpty || role.deny.contains("a/+"))
+    }
+
     @Test("a mosquitto deny rule with no exact equivalent is imported as a broader rule, and the change is reported")
     func denials() throws {
         let plan = try self.convert(

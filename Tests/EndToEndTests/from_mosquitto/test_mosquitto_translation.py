@@ -62,6 +62,7 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
         "data": "/var/lib/dunlin",
         "log-file": "/var/log/dunlin/dunlin.log",
         "max-packet-size": "268435455",
+        "max-inflight": "20",
         "listeners.mqtt.transport": "mqtt",
         "listeners.mqtt.port": "1883",
         "listeners.mqtt.bind": "localhost",

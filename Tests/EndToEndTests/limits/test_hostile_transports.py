@@ -117,7 +117,7 @@ OPENINGS = [
     Opening("a path below", request("/mqtt/x"), 404),
     Opening("a path like it", request("/MQTT"), 404),
     Opening("POST", request(method="POST"), 405),
-    Opening("HTTP/1.0", request(version="HTTP/1.0"), 400),
+    Opening("HTTP/2.0", request(version="HTTP/2.0"), 400),
     Opening("HTTP/2", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 400),
     Opening("no Host", request(Host=None), 400),
     Opening("no upgrade", request(Upgrade=None, Connection=None), 426),

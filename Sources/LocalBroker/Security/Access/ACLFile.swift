@@ -28,7 +28,8 @@ import Support
 /// Order does not matter. **An operation is allowed if at least one rule allows it and no `deny` rule matches.**
 ///
 /// A client receives only messages that it may read. A subscription is refused if it covers no readable topic. A shared
-/// subscription is also refused if the filter after its group name covers any unreadable topic.
+/// subscription is also refused if the filter after its group name covers any unreadable topic. Rules for `$share/`
+/// are ignored, as in mosquitto.
 public struct ACLFile: Sendable {
     private enum Permission: UInt8, Sendable {
         case read
@@ -85,6 +86,13 @@ public struct ACLFile: Sendable {
     private var users: [UserName: RuleList] = [:]
     private var clients: [UserName: RuleList] = [:]
     private var patterns: RuleList = RuleList()
+    private var shareLines: [Int] = []
+
+    package var warnings: [String] {
+        self.shareLines.prefix(10).map {
+            "line \($0) is ignored: a rule for $share has no effect, as in mosquitto; name the filter after the group"
+        }
+    }
 
     /// Whether rules depend on a client's user name.
     package var namesUsers: Bool { !self.users.isEmpty || self.patterns.bytes.contains("%u".utf8) }
@@ -113,7 +121,7 @@ public struct ACLFile: Sendable {
         for line in FileLines(text) {
             try line.check()
             do throws(AccessFileError) {
-                try self.read(FileLines.trimmed(line.bytes), &section, &pending)
+                try self.read(FileLines.trimmed(line.bytes), number: line.number, &section, &pending)
             } catch {
                 throw AccessFileError(line: line.number, error.reason)
             }
@@ -125,6 +133,7 @@ public struct ACLFile: Sendable {
     ///   only once.
     private mutating func read(
         _ line: ArraySlice<UInt8>,
+        number: Int,
         _ section: inout Section,
         _ pending: inout RuleList
     ) throws(AccessFileError) {
@@ -136,18 +145,13 @@ public struct ACLFile: Sendable {
             pending.bytes.removeAll(keepingCapacity: true)
             let name: UserName = UserName(String(decoding: rest, as: UTF8.self))
             section = keyword == "user" ? .user(name) : .client(name)
-        case "topic":
+        case "topic", "pattern":
             let rule = try Self.rule(rest)
-            guard TopicRules.isPlainFilter(rule.filter) else {
+            guard !rule.filter.starts(with: "$share/".utf8) else { return self.shareLines.append(number) }
+            guard keyword == "topic" ? TopicRules.isPlainFilter(rule.filter) : TopicPattern.isValid(rule.filter) else {
                 throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self).logged)'")
             }
-            pending.append(rule)
-        case "pattern":
-            let rule = try Self.rule(rest)
-            guard TopicPattern.isValid(rule.filter) else {
-                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self).logged)'")
-            }
-            self.patterns.append(rule)
+            if keyword == "topic" { pending.append(rule) } else { self.patterns.append(rule) }
         default:
             throw AccessFileError(
                 "unknown keyword '\(keyword.logged)'; expected 'user', 'clientid', 'topic' or 'pattern'"

@@ -62,7 +62,7 @@ final class AccessControl: Sendable {
         }
         for path in listeners.aclPaths {
             state.rules[path] = try Self.read("ACL file", path) { path throws(AccessFileError) in
-                try ACLFile(FileContents.readText(path))
+                try Self.readRules(path, configuration.logger)
             }
         }
         self.tokens = try TokenVerifier(configuration)
@@ -106,6 +106,12 @@ final class AccessControl: Sendable {
         return file
     }
 
+    private static func readRules(_ path: String, _ logger: Logger) throws(AccessFileError) -> ACLFile {
+        let file = try ACLFile(FileContents.readText(path))
+        for warning in file.warnings { logger.warning("\(path) \(warning)") }
+        return file
+    }
+
     /// How many passwords are checked at a time. With more than two cores, one is left to connected clients.
     static func passwordThreads(cores: Int) -> Int { max(1, cores > 2 ? cores - 1 : cores) }
 
@@ -127,7 +133,7 @@ final class AccessControl: Sendable {
         }
         for path in self.listeners.aclPaths {
             reloader.add("ACL file", files: [path]) {
-                let rules = try ACLFile(FileContents.readText(path))
+                let rules = try Self.readRules(path, self.logger)
                 self.state.withLock { $0.rules[path] = rules }
                 onChange()
             }

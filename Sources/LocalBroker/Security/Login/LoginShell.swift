@@ -111,10 +111,7 @@ struct LoginShell {
             self.connection.authorization.grant(access)
         }
         self.authorizeWill { isAllowed in
-            guard isAllowed || self.continuesWithoutWill() else {
-                self.connection.refuse(.notAuthorized, "client refused: not authorized to publish to its will topic")
-                return
-            }
+            if !isAllowed { self.discardWill() }
             let request = Shard.SessionRequest(
                 clientID: ClientID(text: clientID),
                 isCleanStart: self.connection.connect.isCleanStart,
@@ -170,14 +167,12 @@ struct LoginShell {
         }
     }
 
-    /// Drops a forbidden will if it only reports a bridge's state, so that the bridge can connect, as with mosquitto.
-    /// Any other client relies on its will, and is refused.
-    private func continuesWithoutWill() -> Bool {
-        guard let will = self.connection.will, will.isConnectionState else { return false }
-        self.connection.will = nil
+    /// Many devices have a will by default that nobody has allowed. As with mosquitto, they can still connect.
+    private func discardWill() {
+        guard let will: StoredWill = self.connection.will.take() else { return }
         let topic = String(decoding: will.topic, as: UTF8.self).logged
-        self.connection.log(.notice, "will discarded: client is not authorized to publish to '\(topic)'")
-        return true
+        let level: Logger.Level = will.isConnectionState ? .notice : .warning
+        self.connection.log(level, "will discarded: client is not authorized to publish to '\(topic)'")
     }
 
     // MARK: AUTH

@@ -102,6 +102,7 @@ struct WillOrdering {
             self.shard.shared.observe(epoch: renewed.epoch)
             connection.epoch = renewed.epoch
             connection.will?.id = MessageID(willOf: renewed)
+            guard connection.clientAccess?.suspension.hasWill != true else { continue }
             if let will = connection.will { self.shard.storeWill(will, of: session) }
         }
     }

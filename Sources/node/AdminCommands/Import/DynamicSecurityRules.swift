@@ -26,7 +26,18 @@ struct DynamicSecurityRules {
     /// - Parameter reservedRoots: the first levels starting with `$` to which any role may give access.
     init(_ role: DynamicSecurityFile.Role, substitutesNames: Bool, reservedRoots: [ImportedFilter.Level]) {
         self.allowsWildcards = role.allowwildcardsubs ?? true
-        for rule in (role.acls ?? []).sorted(by: { $0.priority ?? 0 > $1.priority ?? 0 }) where !rule.topic.isEmpty {
+        // Since 2.0.16, mosquitto ignores a rule with the type and topic of an earlier one. Earlier releases do not, so
+        // a repeated denial is kept.
+        var seen: Set<[UInt8]> = []
+        var rules: [DynamicSecurityFile.Rule] = []
+        for rule in role.acls ?? [] where !rule.topic.isEmpty {
+            if seen.insert(Array("\(rule.acltype.lowercased()) \(rule.topic)".utf8)).inserted || rule.allow != true {
+                rules.append(rule)
+            } else {
+                self.note(rule, "is omitted: an earlier rule has the same type and topic")
+            }
+        }
+        for rule in rules.sorted(by: { $0.priority ?? 0 > $1.priority ?? 0 }) {
             if let kind = Kind(rawValue: rule.acltype.lowercased()) {
                 let substitutes: Bool = substitutesNames && kind != .literal
                 if rule.allow == true {

@@ -173,8 +173,9 @@ struct MosquittoTranslation {
         for line in configuration.distinctFiles("acl_file") {
             let hasOpenListener: Bool = self.listeners.contains { $0.aclPath == line.value && !$0.authenticates }
             self.check(line, files) { text in
-                guard try ACLFile(text).namesUsers, hasOpenListener else { return [] }
-                return ["per-user ACL rules apply only to authenticated clients; set password-file"]
+                let file = try ACLFile(text)
+                guard file.namesUsers, hasOpenListener else { return file.warnings }
+                return file.warnings + ["per-user ACL rules apply only to authenticated clients; set password-file"]
             }
         }
     }
@@ -230,6 +231,7 @@ struct MosquittoTranslation {
         for key in ["max-inflight", "receive-maximum"] {
             self.node.set(key, from: broker["max_inflight_messages"]) { $0.limit ?? "\(UInt16.max)" }
         }
+        if !self.node.has("max-inflight") { self.node.set("max-inflight", "20", because: "mosquitto's default") }
         self.node.set("max-queued-messages", from: broker["max_queued_messages"]) { $0.limit ?? "\(Int32.max)" }
         self.node.set("max-queued-bytes", from: broker["max_queued_bytes"], \.limit)
         if !self.node.has("max-queued-bytes") {

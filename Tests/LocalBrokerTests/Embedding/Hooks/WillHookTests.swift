@@ -87,7 +87,7 @@ struct WillHookTests {
             $0.access.authorizer = TestAuthorizer()
         }
         try await TestBroker.run(configuration) { broker in
-            try await broker.expectRefused(.test("c", will: Will(topic: "b", payload: [])), .notAuthorized)
+            try await broker.connect("denied", will: Will(topic: "b", payload: [])).abort()
             let client = try await broker.connect("c", will: Will(topic: "will/a", payload: []))
             try await client.send(
                 .message("b", "x", .atLeastOnce, id: 1),

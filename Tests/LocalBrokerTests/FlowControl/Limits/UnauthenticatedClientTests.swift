@@ -110,7 +110,7 @@ struct UnauthenticatedClientTests {
             try await client.send(.subscribe(Subscribe(packetID: 1, subscriptions: filters)))
             _ = try await client.next()
             #expect(await broker.statistics.subscriptionsDenied == 2000)
-            let will = Will(topic: "denied", payload: [])
+            let will = Will(topic: "$SYS/denied", payload: [])
             for number in 0..<150 { try await broker.expectRefused(.test("\(number)", will: will), .notAuthorized) }
             #expect(log.lines.count == ShardLimits.clientLinesMax)
         }

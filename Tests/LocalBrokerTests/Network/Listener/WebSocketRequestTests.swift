@@ -93,7 +93,7 @@ struct WebSocketRequestTests {
         Case(testDescription: "a longer path", request: Self.valid("GET /mqtt/a HTTP/1.1", [:]), status: 404),
         Case(testDescription: "no path", request: Self.valid("GET ?a HTTP/1.1", [:]), status: 400),
         Case(testDescription: "POST", request: Self.valid("POST /mqtt HTTP/1.1", [:]), status: 405),
-        Case(testDescription: "HTTP/1.0", request: Self.valid("GET /mqtt HTTP/1.0", [:]), status: 400),
+        Case(testDescription: "HTTP/1.0", request: Self.valid("GET /mqtt HTTP/1.0", [:]), status: 101),
         Case(testDescription: "HTTP/0.9", request: "GET /mqtt\r\n\r\n", status: 400),
         Case(testDescription: "no upgrade", request: Self.valid("GET /mqtt HTTP/1.1", ["Upgrade": nil]), status: 426),
         Case(

@@ -88,6 +88,14 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "+/b"))
     }
 
+    @Test("a rule for $share is ignored with a warning", arguments: ["topic read", "pattern", "topic deny"])
+    func shareRule(start: String) throws {
+        let file = try ACLFile("topic read a\n\(start) $share/g/#\n")
+        let rules = file.rules(clientID: "c", userName: nil, grant: nil)
+        #expect(self.subscribes(rules, "$share/g/a") && !self.subscribes(rules, "$share/g/b"))
+        #expect(file.warnings.map { $0.hasPrefix("line 2 is ignored") } == [true])
+    }
+
     @Test("a shared subscription is authorized by the filter after the group name")
     func shared() throws {
         let rules = try self.rules("topic read a/#\n")
@@ -198,7 +206,7 @@ struct ACLFileTests {
     @Test(
         "an invalid line in an ACL file is reported with its line number",
         arguments: [
-            "topik a", "topic", "topic read a/#/b", "pattern", "pattern %c/#/a", "user", "clientid", "topic $share/g/a",
+            "topik a", "topic", "topic read a/#/b", "pattern", "pattern %c/#/a", "user", "clientid",
             "pattern a+/%c", "topic dney a/#", "topic living room/+", "topic deny", "topic read", "pattern dney a/%c",
             "pattern write",
         ]

@@ -241,13 +241,14 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a client is refused at CONNECT if the authorizer denies its will")
+    @Test("a client connects without its will if the authorizer denies that")
     func will() async throws {
         try await self.run { broker, _ in
-            var connect = Connect.test("c1", will: Will(topic: "no", payload: []))
-            try await broker.expectRefused(connect, .notAuthorized)
-            connect.will = Will(topic: "ok", payload: [])
-            #expect(try await broker.response(connect).1.reason == .success)
+            for topic in ["no", "ok"] {
+                let client = try await broker.connect("c1", will: Will(topic: topic, payload: []))
+                #expect(try await broker.connection(of: "c1") { $0.will != nil } == (topic == "ok"))
+                try await client.abort()
+            }
         }
     }
 

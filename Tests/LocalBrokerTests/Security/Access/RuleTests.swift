@@ -121,12 +121,15 @@ struct RuleTests {
         }
     }
 
-    @Test("a client with an unauthorized will is refused", arguments: [ProtocolVersion.v311, .v5])
+    @Test("a client connects without its will if that is not authorized", arguments: [ProtocolVersion.v311, .v5])
     func will(version: ProtocolVersion) async throws {
         try await self.run { broker, _ in
             var connect = Connect.credentials("alice", "alicepw", version)
             connect.will = Will(topic: "home/safe/will", payload: [])
-            try await broker.expectRefused(connect, .notAuthorized)
+            let (denied, accepted) = try await broker.response(connect)
+            #expect(accepted.reason == .success)
+            #expect(try await broker.connection(of: connect.clientIdentifier) { $0.will == nil } == true)
+            try await denied.abort()
             connect.will = Will(topic: "home/will", payload: [1])
             let (client, response) = try await broker.response(connect)
             #expect(response.reason == .success)

@@ -54,7 +54,8 @@ struct WebSocketRequest {
     ///
     /// - Parameter path: the path at which MQTT is served. A request for `/` is accepted too.
     func decision(path: String, origins: WebSocketOrigins) -> Decision {
-        guard self.head.version == .http1_1 else { return .refuse(status: 400, reason: "HTTP/1.1 is required") }
+        // nginx forwards an upgrade as HTTP/1.0 by default.
+        guard self.head.version.major == 1 else { return .refuse(status: 400, reason: "HTTP/1.1 is required") }
         guard self.head.headers["host"].count == 1 else {
             return .refuse(status: 400, reason: "the Host header is missing or repeated")
         }
