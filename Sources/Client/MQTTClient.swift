@@ -168,6 +168,13 @@ public final class MQTTClient: Service, Sendable {
             if let reason = ending.reason, ending.reference == nil, self.configuration.reconnect.ends(after: reason) {
                 throw MQTTError(.refused, "\(server): \(ending.text)", reason: reason)
             }
+            let lost: Int? = try? await self.eventLoop.submit { [shell] in
+                shell.value.session.inFlight.lostConnectionsOfOldest
+            }.get()
+            if let lost, lost >= self.configuration.connectionsPerMessageMax {
+                let text: String = "closed \(lost) connections without acknowledging a message, which may be too large"
+                throw MQTTError(.refused, "\(server) \(text); see the server's log, or use MQTT 5")
+            }
             let givesUp: Bool =
                 isFirst && self.configuration.reconnect.requiresInitialConnection && plan.isRoundComplete
             let cause = MQTTError(.notConnected, "\(server): \(ending.text)", reason: ending.reason)

@@ -35,7 +35,7 @@ public struct MQTTError: Error, Hashable, Sendable, CustomStringConvertible {
     /// A description of the problem and, if known, its remedy.
     public let description: String
 
-    init(_ code: Code, _ description: String, reason: ReasonCode? = nil) {
+    package init(_ code: Code, _ description: String, reason: ReasonCode? = nil) {
         self.code = code
         self.description = description
         self.reason = reason

@@ -13,6 +13,8 @@ struct InFlightMessages {
         var isSettled = false
         /// Whether the message was sent in the server's current session.
         var isInSession: Bool = true
+        /// How many connections have ended while this was the oldest message.
+        var lostConnections: Int32 = 0
     }
 
     private var entries = ShrinkingDeque<Entry>()
@@ -31,6 +33,8 @@ struct InFlightMessages {
     var isEmpty: Bool { self.entries.isEmpty }
     /// The number of entries, including settled entries that are kept until the earlier ones are settled.
     var count: Int { self.entries.count }
+
+    var lostConnectionsOfOldest: Int { self.entries.isEmpty ? 0 : Int(self.entries[0].lostConnections) }
 
     /// The messages whose exchanges are not complete.
     var unsettled: [OutgoingMessage] { self.entries.all.filter { !$0.isSettled }.map(\.message) }
@@ -120,6 +124,7 @@ struct InFlightMessages {
 
     /// Marks all unsettled messages for retransmission.
     mutating func onDisconnected() {
+        if !self.entries.isEmpty { self.entries[0].lostConnections &+= 1 }
         self.removeSettled()
         for offset in 0..<self.entries.count { self.entries[offset].isSent = false }
         self.sentCount = 0

@@ -68,6 +68,9 @@ public struct MQTTClientConfiguration: Sendable {
     public var logger = Logger(label: "mqtt.client")
     /// Receives a line for each packet sent or received, on the client's event loop.
     package var packetTrace: (@Sendable (String) -> Void)?
+    /// The client fails when this many connections have ended without an acknowledgement of the same message. An MQTT 3
+    /// server can refuse a message only by closing the connection.
+    package var connectionsPerMessageMax: Int = .max
 
     public init(servers: [ServerAddress], clientID: String = "") {
         self.servers = servers

@@ -17,11 +17,13 @@ struct SeenRetained {
         self.queue.session.state.subscriptions[FilterKey(Self.marker(of: message))]?.identifier == Self.hash(message)
     }
 
-    /// Records a retained message that has been routed. Its marker is stored together with its deliveries.
-    func add(_ message: MessageView) {
+    /// Records a retained message. Its marker is stored together with its deliveries.
+    ///
+    /// - Parameter isRouted: false for a delayed message, which must be accepted again after a crash.
+    func add(_ message: MessageView, isRouted: Bool) {
         guard self.shard.delivery.ingress?.rules.hasLifetime(forTopicOf: message) == true else { return }
         let marker: [UInt8] = Self.marker(of: message)
-        guard !message.payload.isEmpty else { return self.remove(marker) }
+        guard isRouted, !message.payload.isEmpty else { return self.remove(marker) }
         if self.queue.setMarker(marker, value: Self.hash(message)),
             self.queue.session.state.subscriptions.count > Self.countMax,
             let other: [UInt8] = self.queue.session.state.subscriptions.keys.lazy.map(\.bytes)

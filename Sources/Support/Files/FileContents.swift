@@ -27,6 +27,9 @@ package enum FileContents {
         let descriptor = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
         guard descriptor >= 0 else { throw Self.failure(errno) }
         defer { close(descriptor) }
+        let tooLarge = AccessFileError("the file is larger than \(bytesMax) bytes")
+        var excess: UInt8 = 0
+        guard pread(descriptor, &excess, 1, off_t(bytesMax)) < 1 else { throw tooLarge }
         let isPipe = lseek(descriptor, 0, SEEK_CUR) < 0 && errno == ESPIPE
         var hasWaited = false
         var bytes: [UInt8] = []
@@ -36,7 +39,7 @@ package enum FileContents {
             let code = errno
             if count > 0 {
                 bytes += chunk[..<count]
-                if bytes.count > bytesMax { throw AccessFileError("the file is larger than \(bytesMax) bytes") }
+                if bytes.count > bytesMax { throw tooLarge }
             } else if count == 0 {
                 guard isPipe, bytes.isEmpty else { return bytes }
                 guard !hasWaited else {

@@ -203,6 +203,7 @@ struct ConnectionArguments: ParsableArguments {
         configuration.localAddress = self.localAddress
         configuration.queue.keepsQoS0 = true
         configuration.reconnect.requiresInitialConnection = true
+        configuration.connectionsPerMessageMax = 4
         let isDebugging = self.isDebugging
         configuration.logger = Logger(label: "node") { label -> any LogHandler in
             isDebugging ? StreamLogHandler.standardError(label: label) : SwiftLogNoOpLogHandler()

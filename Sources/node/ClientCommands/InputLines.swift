@@ -32,7 +32,8 @@ struct InputLines: AsyncSequence {
         mutating func next() async -> [Message]? {
             while !self.isOver {
                 let input = await self.read()
-                self.isOver = input.readableBytes == 0
+                // A line that is too long for MQTT ends the input, and the client refuses it.
+                self.isOver = input.readableBytes == 0 || self.rest.readableBytes > PayloadArguments.bytesMax
                 let messages = self.isOver ? self.last() : self.lines(of: input)
                 if !messages.isEmpty { return messages }
             }

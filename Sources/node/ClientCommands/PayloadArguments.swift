@@ -1,13 +1,8 @@
 import ArgumentParser
 import DunlinFiles
 import NIOCore
+import Protocol
 import Support
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -17,6 +12,8 @@ import Darwin
 
 /// The mutually exclusive options that supply the payload.
 struct PayloadArguments: ParsableArguments {
+    static let bytesMax: Int = VariableByteInteger.max
+
     @Option(
         name: [.customShort("m"), .customLong("message")],
         parsing: .unconditional,
@@ -50,18 +47,21 @@ struct PayloadArguments: ParsableArguments {
         if let message { return ByteBuffer(bytes: ArgumentBytes.decode(message)) }
         if let file {
             do {
-                return ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: file.path)))
+                return ByteBuffer(bytes: try FileContents.read(file.path, bytesMax: Self.bytesMax))
             } catch {
-                throw ValidationError("cannot read \(file.path): \(FileFailure.text(error))")
+                throw ValidationError("cannot read \(file.path): \(error)")
             }
         }
-        guard self.isWholeInput else { return ByteBuffer() }
         var input = ByteBuffer()
-        while true {
+        while self.isWholeInput {
             let count = input.writeWithUnsafeMutableBytes(minimumWritableBytes: 64 * 1024) {
-                max(0, Platform.read(STDIN_FILENO, $0.baseAddress, $0.count))
+                max(0, Platform.read(STDIN_FILENO, $0.baseAddress, 64 * 1024))
             }
-            if count == 0 { return input }
+            if count == 0 { break }
+            guard input.readableBytes <= Self.bytesMax else {
+                throw ValidationError("standard input is larger than MQTT's limit of \(Self.bytesMax) bytes")
+            }
         }
+        return input
     }
 }

@@ -66,17 +66,30 @@ struct PubCommand: AsyncParsableCommand {
         message.properties = try PropertyArguments(self.connection.properties).publish
         let run = MessageRun(configuration: configuration, isQuiet: self.connection.isQuiet)
         try await run { client in
-            try await client.waitForConnection()
-            guard !self.isLines else {
-                try await client.publish(parts: InputLines(message: message))
-                return
+            do {
+                try await self.publish(message, with: client)
+            } catch let error as MQTTError where error.code == .ended {
+                throw MQTTError(.notConnected, "interrupted before all messages were delivered")
             }
-            for number in 1...self.repeat {
+        }
+    }
+
+    private func publish(_ message: Message, with client: MQTTClient) async throws {
+        try await client.waitForConnection()
+        guard !self.isLines else {
+            try await client.publish(parts: InputLines(message: message))
+            return
+        }
+        for number in 1...self.repeat {
+            // At QoS 0, only this form reports that the server's limits exclude the message.
+            if number == 1, message.qos == .atMostOnce {
+                try await client.publish(contentsOf: [message])
+            } else {
                 try await client.publish(message)
-                // The pause that --repeat-delay asks for.
-                if number < self.repeat, self.repeatDelay.value > 0 {
-                    try await Task.sleep(for: .seconds(self.repeatDelay.value))
-                }
+            }
+            // The pause that --repeat-delay asks for.
+            if number < self.repeat, self.repeatDelay.value > 0 {
+                try await Task.sleep(for: .seconds(self.repeatDelay.value))
             }
         }
     }

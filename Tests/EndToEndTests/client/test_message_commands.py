@@ -16,6 +16,7 @@ from paho.mqtt.properties import Properties
 
 from support import wire
 from support.certificates import make_authority
+from support.command_line import run
 from support.control_socket import query
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, require, scaled, unique, until
 from support.message_commands import dunlin, knows, mosquitto, place, reading
@@ -327,6 +328,22 @@ def test_every_line_of_a_long_input_to_pub_reaches_the_subscriber_in_order(one, 
         assert sent.returncode == 0
         assert reader.stdout.read() == lines
         assert reader.wait(PATIENCE) == 0
+
+
+@pytest.mark.parametrize("flags", ["-q 1", "-q 2", "-q 1 -V 5", "-q 0 -V 5"])
+def test_pub_fails_if_the_message_exceeds_the_limit_of_the_server(one, tmp_path, flags):
+    (path := tmp_path / "image").write_bytes(bytes(5_000_000))
+    done = run("pub", *place(one), "-t", unique("large"), "-f", path, *flags.split())
+    assert done.returncode == 1 and ("too large" in done.stderr or "maximum" in done.stderr)
+
+
+@pytest.mark.parametrize("command", ["pub -t t -f", "import", "retained import"])
+def test_a_file_above_the_limit_is_refused_without_reading_it(tmp_path, command):
+    with open(path := tmp_path / "huge", "wb") as huge:
+        huge.truncate(3 << 30)
+    words = ["sh", "-c", 'ulimit -d 250000; exec "$@"', "sh", BINARY, *command.split(), path]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
+    assert done.returncode > 0 and "the file is larger than" in done.stderr
 
 
 def test_a_subscriber_continues_on_another_node_until_it_is_interrupted(cluster):

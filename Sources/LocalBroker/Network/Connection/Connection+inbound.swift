@@ -210,11 +210,8 @@ extension Connection {
         {
             self.route($0, packet, session)
         }
-        // A delayed message has not been routed yet, and would be lost in a crash.
-        guard message.retain, session.isBridge, self.delayed == nil, self.isOpen,
-            let queue = BridgeQueue(session, shard: self.shard)
-        else { return }
-        SeenRetained(queue: queue).add(message)
+        guard message.retain, self.isOpen, let queue = BridgeQueue(session, shard: self.shard) else { return }
+        SeenRetained(queue: queue).add(message, isRouted: self.delayed == nil)
     }
 
     @inline(__always)

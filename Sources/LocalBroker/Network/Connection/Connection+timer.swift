@@ -44,6 +44,14 @@ extension Connection {
         self.check(at: due)
     }
 
+    /// Lets the system detect a dead client that has no keep alive. Other clients are not probed, because one may sleep
+    /// for longer than the system would wait.
+    func enableTCPKeepAlive() {
+        guard let channel = self.context?.channel, channel is any SocketOptionProvider else { return }
+        // This fails only if the connection has ended.
+        try? channel.syncOptions?.setOption(.socketOption(.so_keepalive), value: 1)
+    }
+
     /// Schedules a check, in place of any that was scheduled before.
     func check(at due: NIODeadline) {
         self.timer.check(at: due, now: self.shard.now, schedule: self.scheduleTimer)

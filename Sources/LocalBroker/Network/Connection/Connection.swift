@@ -339,6 +339,7 @@ final class Connection: ChannelInboundHandler {
         guard self.isOpen else { return }
         self.logConnected()
         self.scheduleIdleCheck()
+        if self.core.idleLimit == nil { self.enableTCPKeepAlive() }
         self.resetRate()
         session.state.queue.onReconnect()
         PublisherReceipts(shard: self.shard, session: session).onConnected()

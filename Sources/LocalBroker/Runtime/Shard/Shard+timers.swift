@@ -74,6 +74,9 @@ extension Shard {
         self.shared.pressure.onSecond()
         self.shared.connectedSubscribers.review(self.shared)
         self.shared.abandoned.review(self.shared, now: self.nowMilliseconds)
+        if self.now.seconds.isMultiple(of: SilentSubscribers.reviewSeconds) {
+            for mailbox in self.shared.mailboxes { mailbox.post(.command { SilentSubscribers.review($0) }) }
+        }
         self.awaitSecond()
     }
 

@@ -67,6 +67,7 @@ final class Shard {
     @exclusivity(unchecked) var configuration: BrokerConfiguration
     @exclusivity(unchecked) var limits: ShardLimits
     /// The connections that hold too much memory during a shortage, and whose buffered messages have yet to be dropped.
+    var silentSubscribers: SilentSubscribers = SilentSubscribers()
     var connectionsToShed: [Connection] = []
     var timers = TimerWheel<Timer>()
     /// The broker is stopping, so sessions no longer end with their connections.

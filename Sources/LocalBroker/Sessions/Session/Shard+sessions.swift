@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 import Synchronization
 
 /// Finding, moving and ending sessions.
@@ -30,7 +31,11 @@ extension Shard {
                 isClaiming: self.migration.sessionClaims(for: connection) != nil
             )
         else {
-            connection.refuse(.notAuthorized, "client refused: the session for this client ID belongs to another user")
+            connection.refuse(
+                .notAuthorized,
+                "client refused: the session for this client ID belongs to another user; give the client its own ID, "
+                    + "or delete the session with '\(ProgramName.current) session delete'"
+            )
             return
         }
         guard let previous else {
