@@ -1,4 +1,4 @@
-// swift-tools-version: 6.2
+// swift-tools-version: 6.2.3
 import PackageDescription
 
 /// One set of settings for every target, so that a rule holds everywhere or nowhere.
@@ -264,10 +264,11 @@ let package = Package(
             swiftSettings: settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
         ),
         .testTarget(name: "SupportTests", dependencies: ["Support", nioCore, nioSSL], swiftSettings: testSettings),
+        .target(name: "CTestSetup", path: "Tests/CTestSetup"),
         // Utilities shared by the tests of several modules.
         .target(
             name: "TestSupport",
-            dependencies: ["Protocol", nioCore, nioPosix, nioSSL, x509, swiftASN1, crypto, logging],
+            dependencies: ["CTestSetup", "Protocol", nioCore, nioPosix, nioSSL, x509, swiftASN1, crypto, logging],
             path: "Tests/TestSupport",
             swiftSettings: testSettings
         ),

@@ -1,8 +1,8 @@
-# Build from the repository's root:  docker build -f deploy/Dockerfile -t dunlin .
+# Needs BuildKit. Build from the repository's root:  docker build -f deploy/Dockerfile -t dunlin .
 
 FROM swift:6.3-bookworm AS build
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends libsqlite3-dev libyaml-dev libzstd-dev pkg-config \
+    && apt-get install -y --no-install-recommends libsqlite3-dev libyaml-dev libzstd-dev pkg-config zlib1g-dev \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 # Package.swift declares test targets and fails to load without their directories.
@@ -20,7 +20,7 @@ RUN --mount=type=cache,target=/src/.build \
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 \
+    && apt-get install -y --no-install-recommends ca-certificates libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 zlib1g \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin dunlin \
     && install --directory --owner 10001 /var/lib/dunlin /var/lib/dunlin-cluster \

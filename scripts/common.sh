@@ -39,6 +39,19 @@ require_swift() {
 
 is_installed() { dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q 'ok installed'; }
 
+# apt_get ARGUMENT...: runs apt-get, and waits up to ten minutes for another package manager, such as the automatic
+# upgrades of a host that has just started. The option DPkg::Lock::Timeout would not cover the package lists.
+apt_get() {
+    local attempt errors
+    for attempt in $(seq 300); do
+        errors=$(as_root env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -qq "$@" 2>&1 >/dev/null) && return
+        [[ $errors == *"Could not get lock"* ]] || break
+        [ "$attempt" != 1 ] || say "Waiting for another package manager"
+        sleep 2
+    done
+    fail "apt-get $1 failed: $errors"
+}
+
 # require_packages PACKAGE...: installs the missing packages, and changes nothing if all are installed.
 require_packages() {
     local missing=() package
@@ -49,8 +62,8 @@ require_packages() {
     done
     [ ${#missing[@]} -eq 0 ] && return
     say "Installing ${missing[*]}"
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
+    apt_get update
+    apt_get install -y --no-install-recommends "${missing[@]}"
     # These servers are installed only for tests to run. Their packages start services that would occupy the tests'
     # ports.
     for package in "${missing[@]}"; do
@@ -66,12 +79,11 @@ require_packages() {
     done
 }
 
+# `apt-cache show` would also succeed for a name that other packages merely mention.
+has_version() { apt-cache madison "$1" | grep ' Packages$' >/dev/null; }
+
 # offered PACKAGE: succeeds if this release of the distribution has the package.
-offered() {
-    apt-cache show "$1" >/dev/null 2>&1 && return
-    as_root apt-get update -qq
-    apt-cache show "$1" >/dev/null 2>&1
-}
+offered() { has_version "$1" || { apt_get update && has_version "$1"; }; }
 
 # The Python tools and libraries of tests and checks, in .build/venv.
 python_environment() {
@@ -104,7 +116,7 @@ home_assistant_environment() {
 }
 
 # Build dependencies other than Swift. pkg-config tells the package manager where libzstd and libyaml are.
-build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)
+build_packages=(libzstd-dev libsqlite3-dev libyaml-dev zlib1g-dev pkg-config)
 
 # precompile_headers DIRECTORY LEVEL: sets `header_options`, which shorten a build of C++ at an optimization level such
 # as -O2. They are empty if the compiler cannot precompile the header.

@@ -67,6 +67,6 @@ final class ClusterKeyFile: Sendable {
     /// Whether the file is world-readable.
     var isOpenToEveryone: Bool {
         // This is only for a warning, so ignore files without permissions, such as pipes.
-        (FileFacts(self.path)?.mode ?? 0) & 0o004 != 0
+        (FileFacts(AtomicFile.resolved(self.path))?.mode ?? 0) & 0o004 != 0
     }
 }

@@ -1,5 +1,6 @@
 import os
 import shutil
+import ssl
 import subprocess
 
 import pytest
@@ -14,7 +15,15 @@ from support.node_process import take_failures
 from support.tiers import default_tier
 
 
+def strict_context(*arguments, create=ssl.create_default_context, **options):
+    """Verifies certificates as Python 3.13 does, so that older versions refuse the same ones."""
+    context = create(*arguments, **options)
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    return context
+
+
 def pytest_configure(config):
+    ssl.create_default_context = strict_context
     if shutil.which(BINARY) is None:
         raise pytest.UsageError(f"no broker at {BINARY}: build it with `scripts/test build` or set DUNLIN_NODE")
     # One of several processes that run tests at the same time: addresses, ports and connections are its own.

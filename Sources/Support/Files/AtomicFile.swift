@@ -50,7 +50,7 @@ package enum AtomicFile {
     }
 
     /// The file that symbolic links lead to; the path itself if there is no file yet.
-    private static func resolved(_ path: String) -> String {
+    package static func resolved(_ path: String) -> String {
         guard let real = realpath(path, nil) else { return path }
         defer { free(real) }
         return String(cString: real)

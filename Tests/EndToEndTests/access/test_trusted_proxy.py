@@ -4,6 +4,7 @@ import contextlib
 import queue
 import re
 import shutil
+import threading
 
 import paho.mqtt.client as paho
 import pytest
@@ -29,7 +30,7 @@ QUOTA_EXCEEDED = 0x97
 class Browser:
     """Paho over WebSocket from the address `source`, with the reason code of its CONNACK in `code`."""
 
-    def __init__(self, server, source, headers=None, client_id=None, path="/mqtt", ca=None):
+    def __init__(self, server, source, headers=None, client_id=None, path="/mqtt", ca=None, keep_alive=60):
         self.id = client_id or unique("browser")
         self.paho = paho.Client(
             paho.CallbackAPIVersion.VERSION2,
@@ -44,7 +45,7 @@ class Browser:
         codes = queue.Queue()
         self.paho.on_connect = lambda _client, _data, _flags, reason, _properties: codes.put(reason.value)
         host, port = server.rsplit(":", 1)
-        self.paho.connect(host, int(port), bind_address=source)
+        self.paho.connect(host, int(port), keep_alive, bind_address=source)
         self.paho.loop_start()
         self.code = codes.get(timeout=PATIENCE)
 
@@ -108,6 +109,24 @@ def test_lists_limits_logs_and_the_private_rule_use_the_address_from_nginx(clust
     assert browser(proxy, OUTER, forwarded("[fd00::7]:4711")).address_on(node) == "[fd00::7]"
     assert browser(proxy, OUTER, forwarded(f"10.1.1.1, {PUBLIC}")).code == NOT_AUTHORIZED
     node.wait_for_log(f"address={PUBLIC}:.*public addresses require authentication")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("page", ["operations/load-balancer.md", "guides/web-console.md"])
+def test_an_idle_client_stays_connected_behind_each_sample(cluster, nginx, browser, page):
+    if "console" in page:
+        node = cluster.node(ports=FREE | {"ws": "off"}, flags=TRUST)
+        proxy, path = nginx(page, {"127.0.0.1:7948": node.ready["console"]}), "/broker/mqtt"
+        headers = {"Authorization": f"Bearer {token_of(node)}"}
+    else:
+        node = cluster.node(flags=TRUST)
+        proxy, path, headers = balance(nginx, node, node), "/mqtt", None
+    idle = browser(proxy, FIRST, headers, path=path, keep_alive=600)
+    disconnected = threading.Event()
+    idle.paho.on_disconnect = lambda *_: disconnected.set()
+    # By default, nginx closes a connection that has been idle for 60 s.
+    assert not disconnected.wait(65)
+    assert idle.address_on(node) == FIRST
 
 
 def test_a_proxy_that_names_no_client_does_not_make_it_private(cluster, browser):

@@ -153,6 +153,8 @@ def test_the_keyring_file_of_an_agent_is_understood(cluster, keys, key):
 
 
 def test_a_file_that_everybody_may_read_is_warned_of(cluster, keys):
+    # A Kubernetes Secret is a symbolic link, whose own mode allows everything.
+    keys.path.symlink_to(keys.path.rename(keys.path.with_name("mounted")))
     assert "world-readable" not in cluster.node(flags=keys.flags).log()
     keys.path.chmod(0o644)
     cluster.node(flags=keys.flags).wait_for_log("the cluster key file is world-readable")

@@ -43,6 +43,7 @@ def make_authority(directory, addresses):
     _openssl(
         *("req", "-x509", "-newkey", "ec:" + str(directory / "curve.pem"), "-nodes", "-days", "2"),
         *("-keyout", str(directory / "ca.key"), "-out", authority.certificate, "-subj", "/CN=Dunlin test authority"),
+        *("-addext", "keyUsage=critical,keyCertSign,cRLSign"),
     )
     authority.sign("server", addresses)
     return authority
