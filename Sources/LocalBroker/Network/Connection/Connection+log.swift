@@ -69,8 +69,14 @@ extension Connection {
     /// Refuses a client whose session another node did not release. Most repetitions are logged at `debug` only.
     func refuseFailedMigration(of session: Session, _ reason: ReasonCode) {
         let level: Logger.Level = self.report(.refused, of: session) == .nothing ? .debug : .warning
-        self.refuse(reason, "client refused: its session on another node cannot be taken over", level)
+        let text: String = "client refused: its session on another node cannot be taken over"
+        self.refuse(reason, reason == .notAuthorized ? Self.otherUserRefusal : text, level)
     }
+
+    static let otherUserRefusal: String = """
+        client refused: the session for this client ID belongs to another user; give the client its own ID, or delete \
+        the session with '\(ProgramName.current) session delete'
+        """
 
     private func report(_ event: TakeoverHistory.Event, of session: Session) -> TakeoverHistory.Report {
         let clientID: ClientID = session.clientID

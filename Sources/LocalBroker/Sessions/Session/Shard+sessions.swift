@@ -1,6 +1,5 @@
 import NIOCore
 import Protocol
-import Support
 import Synchronization
 
 /// Finding, moving and ending sessions.
@@ -31,11 +30,7 @@ extension Shard {
                 isClaiming: self.migration.sessionClaims(for: connection) != nil
             )
         else {
-            connection.refuse(
-                .notAuthorized,
-                "client refused: the session for this client ID belongs to another user; give the client its own ID, "
-                    + "or delete the session with '\(ProgramName.current) session delete'"
-            )
+            connection.refuse(.notAuthorized, Connection.otherUserRefusal)
             return
         }
         guard let previous else {
