@@ -41,11 +41,19 @@ package enum TLSFiles {
         guard keys.count * certificates.count <= Self.pairsMax else {
             throw Self.wrong("private key", privateKey, "too many keys; keep only the certificate's key")
         }
-        for key in keys {
-            if let own = certificates.first(where: { Self.belongs(key, to: $0) }) {
-                let chain: [NIOSSLCertificate] = CertificateChain.ordered(certificates, from: own)
-                return (CertificateChain.completed(chain, from: caCertificates), key)
-            }
+        let pairs = keys.flatMap { key in certificates.filter { Self.belongs(key, to: $0) }.map { (own: $0, key: key) }
+        }
+        // A certificate that cannot serve at all, such as a CA's with a restricted key usage, seems to match any key.
+        let usable = pairs.first { pair in
+            let configuration = TLSConfiguration.makeServerConfiguration(
+                certificateChain: [.certificate(pair.own)],
+                privateKey: .privateKey(pair.key)
+            )
+            return pairs.count == 1 || (try? NIOSSLContext(configuration: configuration)) != nil
+        }
+        if let (own, key) = usable ?? pairs.first {
+            let chain: [NIOSSLCertificate] = CertificateChain.ordered(certificates, from: own)
+            return (CertificateChain.completed(chain, from: caCertificates), key)
         }
         throw TLSFileError(
             "the private key in \(privateKey) does not match the certificate in \(certificate)"
