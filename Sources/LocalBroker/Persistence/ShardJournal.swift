@@ -176,7 +176,7 @@ struct PendingWrites {
 /// ```text
 /// shard                                      storage writer                        replicas
 /// store, awaitStorage
-/// end of the tick: submitJournal  ------->   SubmissionQueue: complete the groups
+/// end of the tick: submit         ------->   SubmissionQueue: complete the groups
 ///                                            WriteSchedule: wait until due
 ///                                            PendingChanges: combine by key
 ///                                            write one transaction       ------->  store the batch
