@@ -107,7 +107,7 @@ struct SettingsTests {
         let settings = try Self.settings(["--join", "[::1]:99"], environment: ["DUNLIN_MAX_QUEUED_BYTES": "2M"])
         let rows = settings.table.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }
         #expect(rows.count == SettingCatalogue(settings.options).settings.count + 1)
-        #expect(rows.contains(["join", "'[::1]:99'", "command", "line"]))
+        #expect(rows.contains(["join", "\"[::1]:99\"", "command", "line"]))
         #expect(rows.contains(["max-queued-bytes", "2097152", "DUNLIN_MAX_QUEUED_BYTES"]))
         #expect(rows.contains(["bind", "-", "default"]))
         #expect(rows.contains(["mqtt-port", "1883", "default"]))

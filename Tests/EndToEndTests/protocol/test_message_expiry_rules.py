@@ -137,9 +137,9 @@ def test_a_retained_command_that_has_expired_here_does_not_return_over_the_bridg
 def test_rules_are_read_from_flags_variables_and_files(tmp_path):
     path = tmp_path / "dunlin.yaml"
     path.write_text('message-expiry: ["a=b/#=5m", "#=1d"]\n')
-    assert settings(run("config", "--config", path))["message-expiry"][0] == "[a=b/#=300, '#=86400']"
+    assert settings(run("config", "--config", path))["message-expiry"][0] == '["a=b/#=300", "#=86400"]'
     done = run("config", environment={"DUNLIN_MESSAGE_EXPIRY": "a=b/#=5m,#=90"})
-    assert settings(done)["message-expiry"][0] == "[a=b/#=300, '#=90']"
+    assert settings(done)["message-expiry"][0] == '["a=b/#=300", "#=90"]'
 
 
 @pytest.mark.parametrize("value", ["a/#", "a/#=", "=5m", "a/#/b=5m", "a=0", "a=500ms", "a=50000d", "$SYS/#=5m"])

@@ -15,10 +15,10 @@ enum BridgeYAML {
             switch key.kind {
             case .scalar(let scalar):
                 guard let text: String = scalar.get(shown), text != scalar.get(defaults) else { continue }
-                lines.append("\(key.name): \(Self.scalar(text))")
+                lines.append("\(key.name): \(YAMLText.item(text))")
             case .list(let path):
-                let items: [String] = shown[keyPath: path].map(Self.scalar)
-                if !items.isEmpty { lines.append("\(key.name): [\(items.joined(separator: ", "))]") }
+                let items: [String] = shown[keyPath: path]
+                if !items.isEmpty { lines.append("\(key.name): \(YAMLText.list(items))") }
             case .rules(let path):
                 let rules: [BridgeRule] = shown[keyPath: path]
                 if !rules.isEmpty { lines.append("\(key.name):") }
@@ -30,30 +30,12 @@ enum BridgeYAML {
 
     static func rule(_ rule: BridgeRule) -> String {
         var options: String = ""
-        if !rule.except.isEmpty { options += ", except: [\(rule.except.map(Self.scalar).joined(separator: ", "))]" }
-        if let destination: String = rule.destination { options += ", as: \(Self.scalar(destination))" }
+        if !rule.except.isEmpty { options += ", except: \(YAMLText.list(rule.except))" }
+        if let destination: String = rule.destination { options += ", as: \(YAMLText.item(destination))" }
         if rule.qos != .atLeastOnce { options += ", qos: \(rule.qos.rawValue)" }
         if rule.isUrgent { options += ", urgent: true" }
         let isShort: Bool = options.isEmpty && FilterText.isPlausible(rule.topics)
-        return isShort ? Self.scalar(rule.topics) : "{topics: \(Self.scalar(rule.topics))\(options)}"
-    }
-
-    /// Quotes a string if necessary. The result is a single line that is valid in both block and flow style.
-    static func scalar(_ text: String) -> String {
-        let isPlain: Bool = text.allSatisfy { (character: Character) -> Bool in
-            character.isASCII && (character.isLetter || character.isNumber || "/._-+#$".contains(character))
-        }
-        if isPlain, text.first != "#", !["", "-", "null"].contains(text.lowercased()) { return text }
-        var quoted: String = "\""
-        for scalar in text.unicodeScalars {
-            if scalar == "\"" || scalar == "\\" { quoted += "\\" }
-            if (0x20...0x7e).contains(scalar.value) || scalar.properties.isAlphabetic {
-                quoted.unicodeScalars.append(scalar)
-            } else {
-                quoted += "\\U" + scalar.value.paddedHex()
-            }
-        }
-        return quoted + "\""
+        return isShort ? YAMLText.item(rule.topics) : "{topics: \(YAMLText.item(rule.topics))\(options)}"
     }
 
     static func redacted(_ bridge: BridgeConfiguration) -> BridgeConfiguration {

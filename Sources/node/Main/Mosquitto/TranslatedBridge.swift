@@ -47,7 +47,7 @@ struct TranslatedBridge {
     /// The bridge's entry under `bridges`. A disabled bridge is commented out, with its password masked.
     var lines: [String] {
         let settings: [String] = BridgeYAML.lines(self.configuration, showsPassword: self.obstacles.isEmpty)
-        let entry: [String] = ["\(BridgeYAML.scalar(self.configuration.name)):"] + settings.map { "  " + $0 }
+        let entry: [String] = ["\(YAMLText.item(self.configuration.name)):"] + settings.map { "  " + $0 }
         guard !self.obstacles.isEmpty else { return entry.map { "  " + $0 } }
         return self.obstacles.map { "  # This bridge is disabled: \(MosquittoNotes.shortened($0))." }
             + entry.map { "  #" + $0.escaped }

@@ -1,20 +1,35 @@
 import Support
 
-/// Writes values so that a settings file yields them unchanged.
+/// Writes values on one line, so that a settings file yields them unchanged.
 enum YAMLText {
-    static func list(_ values: [String]) -> String {
-        "[\(values.map { Self.scalar($0, reserved: ",[]{}?") }.joined(separator: ", "))]"
+    static func list(_ values: [String]) -> String { "[\(values.map(Self.item).joined(separator: ", "))]" }
+
+    /// A value that is valid anywhere, also within brackets or braces.
+    static func item(_ text: String) -> String {
+        let isSimple: Bool = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-+#$".contains($0)) }
+        return isSimple && text.first != "#" && !["", "-", "null"].contains(text.lowercased())
+            ? text : Self.quoted(text)
     }
 
-    /// Quotes the text only if YAML would otherwise read something else.
-    ///
-    /// - Parameter reserved: characters that need quotes wherever they are.
-    static func scalar(_ text: String, reserved: String = "") -> String {
-        guard text.unicodeScalars.allSatisfy(\.isVisible) else { return text.quotedJSON.escapedJSON }
+    /// The whole value of a key. It is quoted only if YAML would otherwise read something else.
+    static func scalar(_ text: String) -> String {
         let isPlain: Bool =
             text.first.map { !"-?:,[]{}#&*!|>'\"%@`~ ".contains($0) } == true && !": ".contains(text.last ?? " ")
             && !text.contains(": ") && !text.contains(" #") && text.lowercased() != "null"
-            && !text.contains { reserved.contains($0) || $0.isWhitespace && $0 != " " }
-        return isPlain ? text : "'\(text.replacing("'", with: "''"))'"
+            && text.unicodeScalars.allSatisfy(Self.needsNoEscape)
+        return isPlain ? text : Self.quoted(text)
+    }
+
+    private static func quoted(_ text: String) -> String {
+        var quoted: String = "\""
+        for scalar in text.unicodeScalars {
+            if scalar == "\"" || scalar == "\\" { quoted += "\\" }
+            quoted += Self.needsNoEscape(scalar) ? String(scalar) : "\\U" + scalar.value.paddedHex()
+        }
+        return quoted + "\""
+    }
+
+    private static func needsNoEscape(_ scalar: Unicode.Scalar) -> Bool {
+        (0x20...0x7e).contains(scalar.value) || scalar.properties.isAlphabetic
     }
 }

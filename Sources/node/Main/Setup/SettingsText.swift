@@ -57,7 +57,7 @@ struct SettingsText {
 
     /// A YAML value, or a list of them.
     static func yaml(_ values: [String]) -> String {
-        let list = values.map(BridgeYAML.scalar).joined(separator: ", ")
+        let list = values.map(YAMLText.item).joined(separator: ", ")
         return values.count == 1 ? list : "[\(list)]"
     }
 
