@@ -41,19 +41,14 @@ package enum TLSFiles {
         guard keys.count * certificates.count <= Self.pairsMax else {
             throw Self.wrong("private key", privateKey, "too many keys; keep only the certificate's key")
         }
-        let pairs = keys.flatMap { key in certificates.filter { Self.belongs(key, to: $0) }.map { (own: $0, key: key) }
-        }
-        // A certificate that cannot serve at all, such as a CA's with a restricted key usage, seems to match any key.
-        let usable = pairs.first { pair in
-            let configuration = TLSConfiguration.makeServerConfiguration(
-                certificateChain: [.certificate(pair.own)],
-                privateKey: .privateKey(pair.key)
-            )
-            return pairs.count == 1 || (try? NIOSSLContext(configuration: configuration)) != nil
-        }
-        if let (own, key) = usable ?? pairs.first {
-            let chain: [NIOSSLCertificate] = CertificateChain.ordered(certificates, from: own)
-            return (CertificateChain.completed(chain, from: caCertificates), key)
+        // A certificate that cannot serve, such as a CA's with a restricted key usage, is selected only if none matches.
+        // Its error is reported when it is used.
+        for wanted in [Pairing.matches, .isUnusable] {
+            for key in keys {
+                guard let own = certificates.first(where: { Self.pairing(key, $0) == wanted }) else { continue }
+                let chain: [NIOSSLCertificate] = CertificateChain.ordered(certificates, from: own)
+                return (CertificateChain.completed(chain, from: caCertificates), key)
+            }
         }
         throw TLSFileError(
             "the private key in \(privateKey) does not match the certificate in \(certificate)"
@@ -97,19 +92,22 @@ package enum TLSFiles {
         return keys
     }
 
-    private static func belongs(_ key: NIOSSLPrivateKey, to certificate: NIOSSLCertificate) -> Bool {
+    private enum Pairing {
+        case matches, differs, isUnusable
+    }
+
+    private static func pairing(_ key: NIOSSLPrivateKey, _ certificate: NIOSSLCertificate) -> Pairing {
         do {
             let pair = TLSConfiguration.makeServerConfiguration(
                 certificateChain: [.certificate(certificate)],
                 privateKey: .privateKey(key)
             )
             _ = try NIOSSLContext(configuration: pair)
-            return true
+            return .matches
         } catch NIOSSLError.failedToLoadPrivateKey {
-            return false
+            return .differs
         } catch {
-            // Other errors of the certificate are reported when it is used.
-            return true
+            return .isUnusable
         }
     }
 
