@@ -1,13 +1,7 @@
 import NIOCore
 import NIOPosix
 import Protocol
-import Support
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import Synchronization
 
 /// Turns each line of standard input, without its newline, into a message. Each read yields one batch.
 struct InputLines: AsyncSequence {
@@ -16,22 +10,27 @@ struct InputLines: AsyncSequence {
 
     /// The template for the messages. Its payload is not used.
     var message: Message
+    let failure: ReadFailure = ReadFailure()
+
+    /// The error that has ended the input, if any.
+    final class ReadFailure: Sendable {
+        let error: Mutex<(any Error)?> = Mutex(nil)
+    }
 
     struct AsyncIterator: AsyncIteratorProtocol {
-        private static let readBytes = 64 * 1024
-
-        fileprivate let message: Message
+        private let message: Message
+        private let failure: ReadFailure
         /// The start of an incomplete line.
         private var rest = ByteBuffer()
         private var isOver = false
 
-        fileprivate init(_ message: Message) {
-            self.message = message
+        fileprivate init(_ lines: InputLines) {
+            (self.message, self.failure) = (lines.message, lines.failure)
         }
 
         mutating func next() async -> [Message]? {
             while !self.isOver {
-                let input = await self.read()
+                guard let input: ByteBuffer = await self.read() else { return nil }
                 // A line that is too long for MQTT ends the input, and the client refuses it.
                 self.isOver = input.readableBytes == 0 || self.rest.readableBytes > PayloadArguments.bytesMax
                 let messages = self.isOver ? self.last() : self.lines(of: input)
@@ -71,19 +70,17 @@ struct InputLines: AsyncSequence {
             return message
         }
 
-        /// - Returns: an empty buffer at the end of the input.
-        private func read() async -> ByteBuffer {
-            // Reading blocks, so it must not occupy a thread that the client needs.
-            let bytes = try? await NIOThreadPool.singleton.runIfActive {
-                var bytes = ByteBuffer()
-                bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: Self.readBytes) {
-                    Swift.max(0, Platform.read(STDIN_FILENO, $0.baseAddress, Self.readBytes))
-                }
-                return bytes
+        /// - Returns: an empty buffer at the end of the input; nil after an error.
+        private func read() async -> ByteBuffer? {
+            do {
+                // Reading blocks, so it must not occupy a thread that the client needs.
+                return try await NIOThreadPool.singleton.runIfActive { try StandardInput.read() }
+            } catch {
+                self.failure.error.withLock { $0 = error }
+                return nil
             }
-            return bytes ?? ByteBuffer()
         }
     }
 
-    func makeAsyncIterator() -> AsyncIterator { AsyncIterator(self.message) }
+    func makeAsyncIterator() -> AsyncIterator { AsyncIterator(self) }
 }

@@ -4,12 +4,6 @@ import NIOCore
 import Protocol
 import Support
 
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
 /// The mutually exclusive options that supply the payload.
 struct PayloadArguments: ParsableArguments {
     static let bytesMax: Int = VariableByteInteger.max
@@ -53,11 +47,7 @@ struct PayloadArguments: ParsableArguments {
             }
         }
         var input = ByteBuffer()
-        while self.isWholeInput {
-            let count = input.writeWithUnsafeMutableBytes(minimumWritableBytes: 64 * 1024) {
-                max(0, Platform.read(STDIN_FILENO, $0.baseAddress, 64 * 1024))
-            }
-            if count == 0 { break }
+        while self.isWholeInput, input.writeImmutableBuffer(try StandardInput.read()) > 0 {
             guard input.readableBytes <= Self.bytesMax else {
                 throw ValidationError("standard input is larger than MQTT's limit of \(Self.bytesMax) bytes")
             }

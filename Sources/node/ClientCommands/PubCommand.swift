@@ -2,6 +2,7 @@ import ArgumentParser
 import DunlinClient
 import Protocol
 import Support
+import Synchronization
 
 /// `node pub`: publishes messages, with the flags of `mosquitto_pub`.
 struct PubCommand: AsyncParsableCommand {
@@ -77,7 +78,9 @@ struct PubCommand: AsyncParsableCommand {
     private func publish(_ message: Message, with client: MQTTClient) async throws {
         try await client.waitForConnection()
         guard !self.isLines else {
-            try await client.publish(parts: InputLines(message: message))
+            let lines = InputLines(message: message)
+            try await client.publish(parts: lines)
+            if let error = lines.failure.error.withLock({ $0 }) { throw error }
             return
         }
         for number in 1...self.repeat {

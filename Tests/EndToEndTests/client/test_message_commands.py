@@ -346,6 +346,13 @@ def test_a_file_above_the_limit_is_refused_without_reading_it(tmp_path, command)
     assert done.returncode > 0 and "the file is larger than" in done.stderr
 
 
+@pytest.mark.parametrize("flag", ["-s", "-l"])
+def test_pub_fails_if_it_cannot_read_its_input(one, tmp_path, flag):
+    words = ["sh", "-c", 'exec "$@" <"$0"', tmp_path, BINARY, "pub", *place(one), "-t", unique("input"), flag]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
+    assert done.returncode > 0 and "cannot read standard input" in done.stderr
+
+
 def test_a_subscriber_continues_on_another_node_until_it_is_interrupted(cluster):
     first = cluster.node(flags=["--sys-interval", "1"])
     second = cluster.node(join=[first])
