@@ -217,6 +217,26 @@ def test_a_gateway_that_is_killed_within_a_batch_loses_nothing(gateway, tmp_path
         expect_numbers(inbox.collect(node, remote, qos), range(900), qos)
 
 
+@pytest.mark.parametrize("smaller", [{"version": "3.1.1"}, {"max_inflight": 5}], ids=["version", "setting"])
+def test_a_restart_with_a_smaller_window_duplicates_nothing(gateway, tmp_path, smaller):
+    """With `queue-age`, a restarted bridge releases the identifiers of all messages that it cannot have sent."""
+    with remote_broker("dunlin", tmp_path) as remote, Uplink(remote) as uplink:
+        inbox = Inbox(remote, "plant/a")
+        options = {"out": [rule("plant/#", qos=2)], "queue_age": 3600, "version": "5", "compression": False}
+        node = gateway(uplink.url, **options)
+        wait_for_bridge(node, state="connected")
+        uplink.fail()
+        send_numbers(node, "plant/a", range(300), 2, 50, is_noisy=True)
+        uplink.restore(budget=3000)
+        uplink.wait_until_exhausted()
+        inbox.wait_for_messages(remote, 1)
+        node.kill()
+        configure(tmp_path / "dunlin.yaml", hq=settings(uplink.url, **options | smaller))
+        uplink.restore()
+        node.start()
+        expect_numbers(inbox.collect(node, remote, 2), range(300), 2)
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("network", [2], indirect=True)
 def test_batches_cross_a_slow_link_that_loses_packets_and_the_bill_matches_the_interface(cluster, network, tmp_path):

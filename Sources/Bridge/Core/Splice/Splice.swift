@@ -88,11 +88,6 @@ package struct Splice {
         self.finishEvent()
     }
 
-    /// The largest number of outgoing messages in flight when the connection is not throttled.
-    package static func fullWindow(plan: BridgePlan, setup: SpliceSetup) -> Int {
-        RemoteLimits(plan: plan, setup: setup).window
-    }
-
     // MARK: Results
 
     package var ending: SpliceEnding? { self.effects.ending }
