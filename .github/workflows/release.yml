@@ -47,12 +47,14 @@ jobs:
       - run: scripts/examples
       - run: scripts/package
       - run: scripts/test-package .build/package/*.deb
+      - run: scripts/dependencies .build/release/node >.build/package/dependencies-${{ matrix.architecture }}.txt
       - uses: actions/upload-artifact@v4
         with:
           name: package-${{ matrix.architecture }}
           path: |
             .build/package/*.deb
             .build/package/*.tar.gz
+            .build/package/dependencies-*.txt
           include-hidden-files: true
           if-no-files-found: error
 
@@ -119,6 +121,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          sha256sum -- *.deb *.tar.gz >SHA256SUMS
+          sha256sum -- *.deb *.tar.gz dependencies-*.txt >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes \
-            ./*.deb ./*.tar.gz SHA256SUMS
+            ./*.deb ./*.tar.gz dependencies-*.txt SHA256SUMS
