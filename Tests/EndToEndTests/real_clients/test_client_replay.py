@@ -45,7 +45,9 @@ def test_every_library_gets_every_message_through_a_switchover_and_a_power_cut(p
 
     readings = numbered(40)
     with contextlib.ExitStack() as stack:
-        clients = [stack.enter_context(pair.start(library, "plant/readings")) for library in LIBRARIES]
+        # Each has its own topic. Clients without an ID that share a user, an address and a filter count as similar,
+        # and get a replay only if they return within 5 s of each other.
+        clients = [stack.enter_context(pair.start(library, f"plant/{library.name}")) for library in LIBRARIES]
         for client in clients:
             client.wait_for("subscribed")
         for interrupt, batch in [(switch_over, readings[:20]), (pair.cut_power, readings[20:])]:
@@ -56,7 +58,7 @@ def test_every_library_gets_every_message_through_a_switchover_and_a_power_cut(p
                 client.signal(signal.SIGSTOP)
             interrupt(holder)
             assert pair.holder() is survivor
-            pair.publish(("plant/readings", reading) for reading in batch)
+            pair.publish((f"plant/{library.name}", reading) for library in LIBRARIES for reading in batch)
             for client in clients:
                 client.signal(signal.SIGCONT)
             for client in clients:
