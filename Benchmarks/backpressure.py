@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from cluster import ROOT, Client, Node, cluster, quantile, until
-from failover import is_in_step
+from harness.replicas import is_in_step
 
 BURST: int = 100
 END: bytes = b"end"

@@ -25,85 +25,23 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from queue import SimpleQueue
 from typing import Any
 
 from cluster import MQLOAD, ROOT, Client, Node, Report, cluster
 from compare import free_port, wait_for_listener
-from deep_queue import END, MIB, NUMBER_BYTES, Queue, wait
-from failover import build_load, is_in_step
+from harness.deep_queues import END, MIB, NUMBER_BYTES, Queue, wait
+from harness.remote_brokers import LOOPBACK, Mosquitto, Uplink, cpu_seconds, positive, wait_for_replicas
+from harness.replicas import build_load
 
-LOOPBACK: str = "127.0.0.1"
 PREFIX: str = "plant"
 PUBLISHERS: int = 16
 # With Python's default switch interval, a busy subscriber would delay each of the uplink's threads by up to 5 ms.
 SWITCH_SECONDS: float = 0.0002
 NODE_FLAGS: list[str] = ["--console-port", "off", "--log-format", "json"]
-
-# Data and the time at which it is due. Empty data ends the stream.
-DelayLine = SimpleQueue[tuple[float, bytes]]
-
-
-class Uplink:
-    """A TCP relay that adds a round trip, without limiting bandwidth. It refuses connections until `open`."""
-
-    def __init__(self, remote: Node, round_trip_ms: float) -> None:
-        self._remote: Node = remote
-        self._delay: float = round_trip_ms / 2000
-        self._server: socket.socket = socket.socket()
-        self._server.bind((LOOPBACK, 0))
-        self.host: str = f"{LOOPBACK}:{self._server.getsockname()[1]}"
-        self.connection_times: list[float] = []
-
-    def open(self) -> None:
-        self._server.listen()
-        threading.Thread(target=self._accept, daemon=True).start()
-
-    def close(self) -> None:
-        with self._server, contextlib.suppress(OSError):
-            self._server.shutdown(socket.SHUT_RDWR)
-
-    def _accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                client = self._server.accept()[0]
-                self.connection_times.append(time.time())
-                # The TCP handshake takes one round trip.
-                time.sleep(2 * self._delay)
-                server = socket.create_connection(self._remote.address)
-                for source, destination in ((client, server), (server, client)):
-                    destination.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    line: DelayLine = SimpleQueue()
-                    threading.Thread(target=self._read, args=(source, line), daemon=True).start()
-                    threading.Thread(target=self._write, args=(line, destination), daemon=True).start()
-
-    def _read(self, source: socket.socket, line: DelayLine) -> None:
-        with contextlib.suppress(OSError):
-            while data := source.recv(65_536):
-                line.put((time.monotonic() + self._delay, data))
-        line.put((0, b""))
-
-    def _write(self, line: DelayLine, destination: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            for due, data in iter(line.get, (0, b"")):
-                if (remaining := due - time.monotonic()) > 0:
-                    time.sleep(remaining)
-                destination.sendall(data)
-            destination.shutdown(socket.SHUT_RDWR)
-
-
-@dataclass(frozen=True)
-class Mosquitto:
-    """The attributes of `Node` that clients and measurements use."""
-
-    process: subprocess.Popen[bytes]
-    address: tuple[str, int]
 
 
 class Backlog:
@@ -183,10 +121,6 @@ def mosquitto_gateway(options: argparse.Namespace, uplink: Uplink) -> Iterator[M
                 yield Mosquitto(process, (LOOPBACK, port))
             finally:
                 process.kill()
-
-
-def wait_for_replicas(options: argparse.Namespace, nodes: list[Node]) -> None:
-    wait(lambda: len(nodes) == 1 or all(map(is_in_step, nodes)), "the replicas are in sync", options.timeout)
 
 
 def measure_drain(options: argparse.Namespace, report: Report) -> dict[str, float]:
@@ -286,13 +220,6 @@ def measure_takeover(options: argparse.Namespace, report: Report) -> None:
         report.add(what, shown, "max ≤ 2 s", max(declared) <= 2)
 
 
-def cpu_seconds(gateway: Node | Mosquitto) -> float:
-    """Reads the process's CPU clock after a pause, which lets it process the last acknowledgements."""
-    time.sleep(0.1)
-    # Python lacks clock_getcpuclockid(3), which returns this value on Linux. /proc only counts steps of 10 ms.
-    return time.clock_gettime(~gateway.process.pid << 3 | 2)
-
-
 def publish_live(options: argparse.Namespace, gateway: Node | Mosquitto, remote: Node, case: str) -> tuple[int, float]:
     """Returns the number of messages that reached the remote subscribers, and the seconds that this took."""
     command = [MQLOAD, "pair", "--pub-host", "{}:{}".format(*gateway.address), "--sub-host", remote.ready["mqtt"]]
@@ -353,12 +280,6 @@ def measure_cpu(options: argparse.Namespace, report: Report) -> None:
             shown = f"{cost:.2f} µs against mosquitto's {peer_cost:.2f} µs: {cost / peer_cost:.2f} times"
             shown += f"; {rate:,.0f}/s against {peer_rate:,.0f}/s ({options.rounds})"
             report.add(what, shown, "≤ 0.5 times", cost <= peer_cost / 2)
-
-
-def positive(text: str) -> int:
-    if not text.isdecimal() or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text} is not a positive integer")
-    return int(text)
 
 
 def cpu_case(text: str) -> str:

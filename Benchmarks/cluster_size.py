@@ -16,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cluster import ROOT, Client, Node, are_in_step, cluster, until
-from published_tables import rewrite, table
+from harness.published_tables import rewrite, table
 
 PAGE: Path = ROOT / "docs/reference/performance.md"
 # publish.py rewrites the blocks of the same page that have the default marker.

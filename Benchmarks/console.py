@@ -25,6 +25,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cluster import MQLOAD, ROOT, Node, Report
+from harness.process_use import load, resident
 
 KEPT, CONNECTED = 100_000, 10_000
 # Latency is measured this often with and without HTTP requests, alternately, because a single p99 is mostly noise.
@@ -42,10 +43,6 @@ PATHS = [
 ]
 
 
-def load(node: Any, *arguments: str) -> list[str]:
-    return [str(MQLOAD), *arguments, "-H", node.ready["mqtt"], "--src-ips", "20", "--prefix", "bench"]
-
-
 def latency(node: Any) -> float:
     """The 99th percentile of the latency from one client to another, in milliseconds."""
     done = subprocess.run(
@@ -54,10 +51,6 @@ def latency(node: Any) -> float:
     if done.returncode != 0:
         sys.exit(f"mqload: {done.stderr}")
     return float(json.loads(done.stdout)["lat_us_p99"]) / 1000
-
-
-def resident(node: Any) -> int:
-    return int(node.status()["broker"]["resident_bytes"])
 
 
 @contextlib.contextmanager

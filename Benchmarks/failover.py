@@ -16,7 +16,6 @@ import json
 import os
 import pathlib
 import re
-import socket
 import statistics
 import subprocess
 import sys
@@ -25,7 +24,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from cluster import MQLOAD, ROOT, Client, Node, Report, are_in_step, cluster, packet, quantile, text, until
+from cluster import MQLOAD, ROOT, Client, Node, Report, are_in_step, cluster, quantile, until
+from harness.replicas import build_load, leave_sessions, wait_for_backups
 
 COPIES = ["--replicas", "1"]
 NO_COPIES = ["--replicas", "0"]
@@ -33,17 +33,8 @@ NO_COPIES = ["--replicas", "0"]
 WAITING = 10
 
 
-def is_in_step(node: Any) -> bool:
-    """Whether the node has a replica node that is in sync."""
-    return any(backup["in_step"] for backup in node.status().get("replicas", {}).get("backups", []))
-
-
 def pair(options: argparse.Namespace, data: bool, hosts: list[Any] | None = None) -> Any:
     return cluster(options, count=2, data=data, hosts=hosts, flags=COPIES)
-
-
-def wait_for_backups(nodes: list[Any]) -> None:
-    until(lambda: all(is_in_step(node) for node in nodes), "each node is the other's backup")
 
 
 def leave_session(node: Any, name: str, place: Any) -> None:
@@ -133,11 +124,6 @@ def load(node: Any, *arguments: str, is_kept: bool = True) -> dict[str, Any]:
         sys.exit(f"mqload: {done.stderr}")
     figures: dict[str, Any] = json.loads(done.stdout)
     return figures
-
-
-def build_load() -> None:
-    MQLOAD.parent.mkdir(exist_ok=True)
-    subprocess.run(["cc", "-O2", "-o", MQLOAD, ROOT / "Benchmarks/mqload/mqload.c", "-lpthread", "-lm"], check=True)
 
 
 def measure_cost(options: argparse.Namespace, report: Any) -> None:
@@ -252,24 +238,6 @@ def measure_memory(options: argparse.Namespace, report: Any) -> None:
     alone, (owner, backup) = grown[False][0], grown[True]
     shown = f"{owner:,.0f} bytes at its node, {backup:,.0f} at the backup; {alone:,.0f} without copies"
     report.add("memory for a message of 100 bytes that waits, without `--data`", shown, "none", True)
-
-
-def leave_sessions(node: Any, count: int, together: int = 500) -> None:
-    """Creates persistent sessions with one subscription each, in batches, because each waits for disk and replica."""
-    for first in range(0, count, together):
-        sockets = []
-        for number in range(first, first + together):
-            connection = socket.create_connection(node.address, timeout=30)
-            connect = packet(0x10, text("MQTT") + bytes([4, 0, 0, 0]) + text(f"many-{number}"))
-            connection.sendall(connect + packet(0x82, b"\x00\x01" + text(f"many/{number}") + b"\x01"))
-            sockets.append(connection)
-        for connection in sockets:
-            answers = b""
-            while len(answers) < 9:
-                part = connection.recv(9 - len(answers))
-                assert part, "the node closed the connection"
-                answers += part
-            connection.close()
 
 
 def measure_sessions(options: argparse.Namespace, report: Any, count: int = 100_000) -> dict[str, float]:

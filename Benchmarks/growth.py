@@ -30,12 +30,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cluster import ROOT, Node, are_in_step
-from cost import TIMEOUT_SECONDS, Cost, are_idle, cpu_seconds, measure_cost, wait_until_idle
-from deep_queue import wait
-from failover import is_in_step
-from growth_jobs import JOBS, Clients, Job
-from instructions import executable
-from replay import STALL_MILLISECONDS_MAX, initial_pair
+from harness.callgrind import executable
+from harness.cost import TIMEOUT_SECONDS, Cost, are_idle, cpu_seconds, measure_cost, wait_until_idle
+from harness.deep_queues import wait
+from harness.growth_jobs import JOBS, Clients, Job
+from harness.replicas import is_in_step
+from harness.rigs import STALL_MILLISECONDS_MAX, initial_pair
 
 FACTOR: int = 10
 GROWTH_MAX: float = 2

@@ -9,21 +9,13 @@ import argparse
 import contextlib
 import subprocess
 import time
-from pathlib import Path
 
 from cluster import ROOT, Node, cluster
+from harness.process_use import used
 
 TOPIC: str = "fleet/site7/health"
 # Until then, nodes are still making the first of their daily disk checks, which writes a checkpoint.
 SETTLING_SECONDS: int = 180
-
-
-def used(nodes: list[Node]) -> tuple[float, int]:
-    """The nodes' CPU milliseconds and the bytes that they have written to their disks."""
-    files: list[str] = [Path(f"/proc/{node.process.pid}/io").read_text() for node in nodes]
-    written: int = sum(int(text.split("\nwrite_bytes:")[1].split()[0]) for text in files)
-    # Linux derives the CPU clock of a process from its ID. Unlike /proc, it is exact and includes ended threads.
-    return 1000 * sum(time.clock_gettime(~node.process.pid << 3 | 2) for node in nodes), written
 
 
 def main() -> None:

@@ -14,9 +14,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import ROOT, Client, cluster
-from deep_queue import Queue, Usage, wait
-from failover import is_in_step
-from small_host import RECOMMENDED
+from harness.deep_queues import Queue, Usage, wait
+from harness.pairs import RECOMMENDED
+from harness.replicas import is_in_step
 
 TIMEOUT: int = 900
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from cells import Cell
 from cluster import ROOT, cluster
 from compare import start_mosquitto
-from failover import wait_for_backups
+from harness.replicas import wait_for_backups
 
 
 def field(status: str, name: str) -> int:

@@ -12,7 +12,6 @@ so a client with a varying delay can miss by chance unless you raise --rounds.
 
 import argparse
 import contextlib
-import importlib
 import itertools
 import json
 import os
@@ -29,16 +28,12 @@ from pathlib import Path
 from typing import Any
 
 from cluster import ROOT
+from harness.rigs import support
 
 TOPIC: str = "plant/ticks"
 INTERVAL: float = 0.05
 # The longest that a client may need beyond its own delay.
 ALLOWANCES: dict[str, float] = {"switchover": 0.5, "power cut": 3.0}
-
-
-def support(name: str) -> Any:
-    """A module of the end-to-end tests, which have the pair and the clients' drivers."""
-    return importlib.import_module(f"support.{name}")
 
 
 @contextlib.contextmanager

@@ -27,8 +27,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from cluster import ROOT, Client, Node, packet, text, until
-from instructions import executable
-from interruption import support
+from harness.callgrind import executable
+from harness.rigs import support
 
 MONTH_SECONDS: int = 30 * 86_400
 ROUND_TRIP_SECONDS: float = 0.3

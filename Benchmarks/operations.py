@@ -29,8 +29,8 @@ from pathlib import Path
 from typing import Any
 
 from cluster import ROOT, Client, Node, cluster
-from deep_queue import MIB, NUMBER_BYTES, Queue, wait
-from failover import is_in_step
+from harness.deep_queues import MIB, NUMBER_BYTES, Queue, wait
+from harness.replicas import is_in_step
 
 IMPORT_TARGET_SECONDS: int = 60
 MEMORY_TARGET_MIB: int = 64

@@ -13,8 +13,8 @@ import sys
 import time
 
 from cluster import ROOT, Client, Node, cluster
-from deep_queue import END, MIB, Queue, Usage, sampling, wait
-from failover import is_in_step
+from harness.deep_queues import END, MIB, Queue, Usage, sampling, wait
+from harness.replicas import is_in_step
 
 
 def drain(queue: Queue, holder: Node, owner: Node) -> None:

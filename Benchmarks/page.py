@@ -27,7 +27,7 @@ from typing import Any
 from playwright.sync_api import CDPSession, Page, sync_playwright
 
 from cluster import MQLOAD, ROOT, Client, Node, Report, until
-from console import load
+from harness.process_use import load
 
 CLIENTS, RATE, RETAINED = 10_000, 2000, 1000
 MESSAGES = ["pair", "-p", "20", "-q", "1", "-r", str(RATE)]

@@ -38,8 +38,8 @@ from types import SimpleNamespace
 
 from cluster import ROOT, Client, cluster, until
 from compare import Brokers, free_port, make_mqload, wait_for_listener
-from failover import is_in_step
-from instructions import executable
+from harness.callgrind import executable
+from harness.replicas import is_in_step, is_replicated
 
 OFFLINE: str = "offline-saturated"
 CLOSED_LOOPS: dict[str, str] = {"saturated": "-w 16", "synchronous": "-w 1 --no-e2e", OFFLINE: "-w 16 --offline"}
@@ -81,12 +81,6 @@ def dunlin_cluster(options: argparse.Namespace, scenario: Scenario, variant: Var
         if len(nodes) > 1 and is_replicated(variant.storage, options.flags):
             until(lambda: all(map(is_in_step, nodes)), "the replicas are in sync")
         yield Brokers([node.process for node in nodes], [node.ready["mqtt"] for node in nodes])
-
-
-def is_replicated(storage: str, flags: list[str]) -> bool:
-    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument("--replicas", type=int, default=int(storage == "data"))
-    return parser.parse_known_args(flags)[0].replicas > 0
 
 
 def accepts_clients(address: tuple[str, int]) -> bool:

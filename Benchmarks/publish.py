@@ -28,9 +28,9 @@ import traceback
 from pathlib import Path
 
 from cluster import ROOT
-from instructions import executable
-from published_parts import PARTS, Setup
-from published_tables import Parts, render, rewrite
+from harness.callgrind import executable
+from harness.published_parts import PARTS, Setup
+from harness.published_tables import Parts, render, rewrite
 
 PAGES: list[str] = ["README.md", "docs/reference/performance.md", "docs/operations/sizing.md"]
 

@@ -25,14 +25,14 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bridge import cpu_seconds, positive
 from cluster import Client, Node, are_in_step, cluster
-from deep_queue import wait
-from device_client import NEVER_EXPIRES, Device
-from devices import CommandLine, create_offline_session, node_flags, pair, with_shards, written_bytes
-from failover import is_in_step, leave_sessions
-from instructions import run
-from users import Results, admin, can_log_in, write_private
+from harness.callgrind import run
+from harness.deep_queues import wait
+from harness.device_client import NEVER_EXPIRES, Device
+from harness.logins import Results, admin, can_log_in, write_private
+from harness.pairs import CommandLine, create_offline_session, node_flags, pair, with_shards, written_bytes
+from harness.remote_brokers import cpu_seconds, positive
+from harness.replicas import is_in_step, leave_sessions
 
 VERIFIED_DEVICES: int = 20
 SESSION_BATCH: int = 500

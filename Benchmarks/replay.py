@@ -15,30 +15,25 @@ The exit status is 0 if all goals are met, 3 if one is missed, and 1 if a run fa
 
 import argparse
 import contextlib
-import json
 import math
 import resource
 import sys
-import tempfile
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
-from cluster import ROOT, Client, Node, cluster, packet, text
-from cost import TIMEOUT_SECONDS, Cost, measure_cost, wait_until_idle
-from deep_queue import MIB, NUMBER_BYTES, wait
-from device_client import PUBLISH, SUBACK, SUBSCRIBE
-from failover import is_in_step
-from instructions import executable, run
-from interruption import support
-from reader import Reader, serve
-from storm import connect_packet
-from users import Results, write_private
+from cluster import ROOT, Client, Node, packet, text
+from harness.callgrind import executable
+from harness.cost import TIMEOUT_SECONDS, Cost, measure_cost, wait_until_idle
+from harness.deep_queues import MIB, NUMBER_BYTES, wait
+from harness.device_client import PUBLISH, SUBACK, SUBSCRIBE
+from harness.logins import Results
+from harness.reader import Reader, serve
+from harness.rigs import STALL_MILLISECONDS_MAX, initial_pair
+from harness.storm import connect_packet
 
 REPLAY: tuple[str, ...] = ("--failover-replay", "plant/#")
 MEMORY_MARK_MIB: int = 200
-STALL_MILLISECONDS_MAX: int = 100
 # A connection gets a replay for only 1,024 SUBSCRIBE packets, so further filters share packets.
 SUBSCRIBE_PACKETS_MAX: int = 1000
 
@@ -111,18 +106,6 @@ def publish(node: Node, workload: Workload) -> Messages:
         # This PUBACK shows that the node has accepted all earlier messages.
         publisher.publish_all(["end"], b"")
     return published
-
-
-@contextlib.contextmanager
-def initial_pair(options: argparse.Namespace, *flags: str) -> Iterator[tuple[list[Node], Path]]:
-    settings = support("initial_settings").initial_settings(binary=options.node) | {"users": False, "shards": 2}
-    with tempfile.TemporaryDirectory() as folder:
-        settings["cluster-key-file"] = write_private(Path(folder, "key"), run(options.node, "key", "generate"))
-        # JSON is valid YAML.
-        flags += ("--config", write_private(Path(folder, "dunlin.yaml"), json.dumps(settings)), "--console-port", "off")
-        with cluster(options, count=2, data=True, flags=flags) as (nodes, directory):
-            wait(lambda: all(map(is_in_step, nodes)), "the replicas are in sync", TIMEOUT_SECONDS)
-            yield nodes, directory
 
 
 def interrupt(victim: Node, survivor: Node, workload: Workload) -> None:

@@ -27,16 +27,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bridge import LOOPBACK, Mosquitto
 from cluster import ROOT, cluster, packet, text
 from compare import free_port, wait_for_listener
-from cost import StallProbe, wait_until_idle
-from deep_queue import MIB
-from device_client import PUBLISH
-from health import used
-from instructions import executable
-from replay import STALL_MILLISECONDS_MAX, initial_pair
-from rollout_client import Device, receive, serve
+from harness.callgrind import executable
+from harness.cost import StallProbe, wait_until_idle
+from harness.deep_queues import MIB
+from harness.device_client import PUBLISH
+from harness.process_use import used
+from harness.remote_brokers import LOOPBACK, Mosquitto
+from harness.rigs import STALL_MILLISECONDS_MAX, initial_pair
+from harness.rollout_client import Device, receive, serve
 
 MARK_BYTES: int = 256 * MIB * 4 // 5
 FLAGS: tuple[str, ...] = ("--memory-mark", str(MARK_BYTES), "--max-packet-size", "5M")

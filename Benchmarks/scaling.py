@@ -26,11 +26,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cluster import ROOT, Client, Node, cluster, quantile, until
 from compare import make_mqload
-from failover import is_in_step
-from instructions import executable
-from production import is_replicated
-from storm import CONNACK, DISCONNECT, TIMEOUT_SECONDS, Storm, connect_packet, expect
-from usage import measure
+from harness.callgrind import executable
+from harness.replicas import is_in_step, is_replicated
+from harness.storm import CONNACK, DISCONNECT, TIMEOUT_SECONDS, Storm, connect_packet, expect
+from harness.usage import measure
 
 THREAD_SCENARIOS: dict[str, tuple[int, str, str]] = {
     f"q{qos}-{load}-{link}": (qos, load, link)

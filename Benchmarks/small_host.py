@@ -22,14 +22,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from bridge import Uplink
 from cluster import ROOT, Client, Node, cluster, packet, text
 from compare import free_port
-from deep_queue import wait
-from failover import is_in_step
-from health import used
-
-RECOMMENDED: tuple[str, ...] = ("--write-delay", "250")
+from harness.deep_queues import wait
+from harness.pairs import RECOMMENDED
+from harness.process_use import used
+from harness.remote_brokers import Uplink
+from harness.replicas import is_in_step
 
 
 @dataclass(frozen=True)

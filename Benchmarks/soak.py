@@ -33,12 +33,12 @@ from functools import partial
 from pathlib import Path
 from typing import TextIO
 
-from bridge import positive, wait_for_replicas
 from cluster import ROOT, Node, cluster
-from deep_queue import file_size
-from device_client import TIMEOUT_SECONDS, Device
-from instructions import executable, run
-from users import admin, write_private
+from harness.callgrind import executable, run
+from harness.deep_queues import file_size
+from harness.device_client import TIMEOUT_SECONDS, Device
+from harness.logins import admin, write_private
+from harness.remote_brokers import positive, wait_for_replicas
 
 STEPS_PER_SECOND: int = 4
 CONNECTED_DEVICES: int = 40

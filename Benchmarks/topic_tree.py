@@ -27,7 +27,7 @@ from typing import Any
 from playwright.sync_api import CDPSession, Page, sync_playwright
 
 from cluster import ROOT, Client, Node, Report
-from console import resident
+from harness.process_use import resident
 
 RATE, BATCH = 2000, 40
 TOPICS = [f"plant/line{a}/machine{b}/sensor{c}" for a in range(10) for b in range(20) for c in range(50)]

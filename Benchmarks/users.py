@@ -20,7 +20,6 @@ import select
 import shutil
 import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -30,12 +29,11 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster import ROOT, Node, Report, are_in_step, cluster, packet, text, until
-from instructions import ENVIRONMENT, ProfiledNode, Scenario, executable, run, start_node
+from cluster import ROOT, Node, are_in_step, cluster, packet, text, until
+from harness.callgrind import ProfiledNode, Scenario, executable, run, start_node
+from harness.logins import PASSWORD, TIMEOUT_SECONDS, Results, admin, can_log_in, send_connect, write_private
 
 FIGURES: list[str] = ["revoke", "join", "roles"]
-TIMEOUT_SECONDS: int = 60
-PASSWORD: str = "benchmark-password"
 # The default of mosquitto 2.0, which keeps thousands of logins cheap.
 ITERATIONS: int = 101
 REVOCATIONS: list[str] = ["user disable", "user delete", "user passwd", "ban add user"]
@@ -53,48 +51,12 @@ RULES: list[tuple[str, str]] = [
 TOLERANCE_PERCENT: int = 3
 
 
-class Results(Report):
-    is_missed: bool = False
-
-    def add(self, what: str, shown: str, goal: str, is_met: bool) -> None:
-        super().add(what, shown, goal, is_met)
-        self.is_missed |= not is_met
-
-    def add_without_goal(self, what: str, shown: str) -> None:
-        self._rows.append(f"| {what} | {shown} | |")
-        print(self._rows[-1], file=sys.stderr, flush=True)
-
-
-def admin(program: str, control: str, *arguments: str) -> str:
-    """Runs an admin command. A change that leaves members pending fails the benchmark."""
-    command, environment = [program, *arguments], ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": control}
-    done = subprocess.run(command, input=f"{PASSWORD}\n", capture_output=True, text=True, timeout=600, env=environment)
-    if done.returncode != 0:
-        sys.exit(f"{' '.join(command)} failed:\n{done.stdout}{done.stderr}")
-    return done.stdout
-
-
 def expect(client: socket.socket, expected: bytes) -> None:
     data = b""
     while len(data) < len(expected) and (part := client.recv(len(expected) - len(data))):
         data += part
     if data != expected:
         sys.exit(f"expected {expected[:40].hex()} from a node, but received {data[:40].hex() or 'nothing'}")
-
-
-def send_connect(address: str, user: str, client_id: str = "") -> socket.socket:
-    """Uses MQTT 3.1.1. With a client ID the session is persistent."""
-    host, port = address.rsplit(":", 1)
-    client = socket.create_connection((host, int(port)), timeout=TIMEOUT_SECONDS)
-    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    header = text("MQTT") + bytes([4, 0xC0 if client_id else 0xC2, 0, 0])
-    client.sendall(packet(0x10, header + text(client_id) + text(user) + text(PASSWORD)))
-    return client
-
-
-def can_log_in(address: str, user: str) -> bool:
-    with send_connect(address, user) as client, client.makefile("rb") as stream:
-        return stream.read(4) == b"\x20\x02\x00\x00"
 
 
 @contextmanager
@@ -123,12 +85,6 @@ def password_hash(generator: random.Random, is_usable: bool = True) -> str:
     salt = generator.randbytes(12)
     key = hashlib.pbkdf2_hmac("sha512", PASSWORD.encode(), salt, ITERATIONS) if is_usable else generator.randbytes(64)
     return f"$7${ITERATIONS}${base64.b64encode(salt).decode()}${base64.b64encode(key).decode()}"
-
-
-def write_private(path: Path, content: str) -> str:
-    path.touch(mode=0o600)
-    path.write_text(content)
-    return str(path)
 
 
 class UserCluster:

@@ -23,8 +23,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from cluster import ROOT, Client, Node, are_in_step, cluster, packet, text
-from deep_queue import MIB, NUMBER_BYTES, Usage, read, request, sampling, wait
-from failover import is_in_step
+from harness.deep_queues import MIB, NUMBER_BYTES, Usage, read, request, sampling, wait
+from harness.replicas import is_in_step
 
 TOPIC: str = "jobs"
 FILTER: str = f"$share/workers/{TOPIC}"

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from cluster import Client
-from cost import StallProbe
+from harness.cost import StallProbe
 
 WORK_SECONDS: float = 0.4
 # Assigns its clients to two event loops in turn. A PUBLISH makes its loop work, or wait while another thread works.

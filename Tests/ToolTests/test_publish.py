@@ -8,8 +8,8 @@ import pytest
 
 import cluster_size
 import publish
-import published_tables
-from published_tables import block_names, duration, number, render, rewrite
+from harness import published_tables
+from harness.published_tables import block_names, duration, number, render, rewrite
 
 ORIGIN = {
     "dunlin": "1.0.0",

@@ -5,11 +5,11 @@ import sys
 from collections.abc import Iterable, Sequence
 
 from cluster import Node, packet, text
-from cost import PINGREQ, PINGRESP
-from deep_queue import NUMBER_BYTES
-from device_client import CONNACK, FIRST_ERROR_CODE, PUBACK, PUBLISH, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE
-from reader import Reader, serve
-from storm import DISCONNECT, connect_packet
+from harness.cost import PINGREQ, PINGRESP
+from harness.deep_queues import NUMBER_BYTES
+from harness.device_client import CONNACK, FIRST_ERROR_CODE, PUBACK, PUBLISH, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE
+from harness.reader import Reader, serve
+from harness.storm import DISCONNECT, connect_packet
 
 PAYLOAD_BYTES: int = 64
 PUBLISH_WINDOW: int = 1000

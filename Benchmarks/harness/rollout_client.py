@@ -8,9 +8,9 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster import packet, text
-from cost import PINGREQ, TIMEOUT_SECONDS
-from device_client import CONNACK, PUBACK, PUBLISH, SUBSCRIBE
-from storm import DISCONNECT, connect_packet
+from harness.cost import PINGREQ, TIMEOUT_SECONDS
+from harness.device_client import CONNACK, PUBACK, PUBLISH, SUBSCRIBE
+from harness.storm import DISCONNECT, connect_packet
 
 Address = tuple[str, int]
 # The fixed header, a topic and a packet identifier.

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from cluster import Node
-from growth_client import PACKET_IDENTIFIERS, Client, complete, disconnect, publish
-from users import write_private
+from harness.growth_client import PACKET_IDENTIFIERS, Client, complete, disconnect, publish
+from harness.logins import write_private
 
 # The number of clients that connect at the same time.
 CONNECT_WINDOW: int = 250

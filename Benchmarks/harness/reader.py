@@ -7,8 +7,8 @@ import time
 from collections.abc import Sequence
 
 from cluster import Node
-from cost import TIMEOUT_SECONDS, are_idle
-from deep_queue import MIB
+from harness.cost import TIMEOUT_SECONDS, are_idle
+from harness.deep_queues import MIB
 
 # Clients stop waiting for an idle node after this time, which is longer than a node waits for a peer's messages.
 SILENCE_SECONDS: int = 6

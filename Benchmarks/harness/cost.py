@@ -13,10 +13,10 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 
 from cluster import Node
-from deep_queue import Usage, read, request, wait
-from health import used
-from storm import CONNACK, expect
-from usage import thread_time, thread_times
+from harness.deep_queues import Usage, read, request, wait
+from harness.process_use import used
+from harness.storm import CONNACK, expect
+from harness.usage import thread_time, thread_times
 
 TIMEOUT_SECONDS: int = 300
 PINGREQ: bytes = b"\xc0\x00"

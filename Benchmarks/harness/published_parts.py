@@ -24,7 +24,7 @@ import queues
 import recovery
 from cells import Cell, cells
 from cluster import ROOT
-from users import Results
+from harness.logins import Results
 
 Raw = dict[str, Any]
 Size = TypeVar("Size")

@@ -6,8 +6,8 @@ import struct
 from collections.abc import Callable
 
 from cluster import Node, packet, text
-from deep_queue import read
-from users import PASSWORD
+from harness.deep_queues import read
+from harness.logins import PASSWORD
 
 CONNECT, CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = 0x10, 0x20, 0x30, 0x40, 0x50, 0x62, 0x70
 SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK, DISCONNECT = 0x82, 0x90, 0xA2, 0xB0, 0xE0
