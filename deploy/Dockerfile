@@ -13,7 +13,7 @@ COPY Tests Tests
 COPY scripts scripts
 COPY LICENSE /out/doc/copyright
 RUN --mount=type=cache,target=/src/.build \
-    bash -c '. scripts/common.sh && build_program' \
+    bash -c '. scripts/lib/common.sh && build_program' \
     && install -D --strip .build/release/node /out/dunlin \
     && scripts/licenses .build/release/node >/out/doc/third-party-licenses \
     && scripts/dependencies .build/release/node >/out/doc/dependencies

@@ -47,7 +47,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: bash -c '. scripts/common.sh && require_packages "${build_packages[@]}"'
+      - run: bash -c '. scripts/lib/common.sh && require_packages "${build_packages[@]}"'
       - run: swift run --build-system swiftbuild node --version
       - run: swift build --build-system swiftbuild --package-path Examples
 

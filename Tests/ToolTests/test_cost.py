@@ -1,4 +1,4 @@
-"""The stall probe of Benchmarks/cost.py counts the CPU time of event loops, and no other delay."""
+"""The stall probe of Benchmarks/harness/cost.py counts the CPU time of event loops, and no other delay."""
 
 import contextlib
 import subprocess

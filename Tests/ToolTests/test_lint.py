@@ -20,8 +20,8 @@ def needs(tool):
 def tree(tmp_path):
     """A tree with the lint scripts and their settings, but none of the repository's other files."""
     settings = ("scripts/lint-exempt.txt", "pyproject.toml", ".shellcheckrc", ".eslintrc.json")
-    for name in ("scripts/common.sh", "scripts/lint", *settings):
-        (tmp_path / name).parent.mkdir(exist_ok=True)
+    for name in ("scripts/lib/common.sh", "scripts/lint", *settings):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
     requirements = tmp_path / "Tests/EndToEndTests/requirements.txt"
     requirements.parent.mkdir(parents=True)

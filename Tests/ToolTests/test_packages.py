@@ -40,7 +40,7 @@ def start(tmp_path):
     environment = os.environ | {"APT_CONFIG": str(tmp_path / "apt.conf")}
 
     def start(commands):
-        script = f'set -euo pipefail; . scripts/common.sh; as_root() {{ "$@"; }}; {commands}'
+        script = f'set -euo pipefail; . scripts/lib/common.sh; as_root() {{ "$@"; }}; {commands}'
         return subprocess.Popen(["bash", "-c", script], cwd=ROOT, env=environment, stdout=subprocess.PIPE, text=True)
 
     return start

@@ -14,7 +14,7 @@ PASSING = """echo '✔ Test "quiet" passed after 0.1 seconds.
 
 
 def command(folder, stages):
-    script = f'set -euo pipefail; . "$0/common.sh"; . "$0/stages.sh"; cd "$1"; {stages}; summarize'
+    script = f'set -euo pipefail; . "$0/lib/common.sh"; . "$0/lib/stages.sh"; cd "$1"; {stages}; summarize'
     return ["bash", "-c", script, SCRIPTS, folder]
 
 

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034
-# Functions shared by the scripts in this folder. Sourced, not run. Changes to the repository's root.
+# Functions shared by the scripts in the folder above. Sourced, not run. Changes to the repository's root.
 
-cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
 say() { printf '\n==> %s\n' "$*"; }
 
@@ -127,7 +127,7 @@ precompile_headers() {
     header_options=()
     mkdir -p "$1"
     if "${cxx[@]}" -include-pch "$precompiled" -fsyntax-only -x c++ /dev/null 2>/dev/null ||
-        "${cxx[@]}" -fpch-instantiate-templates -x c++-header scripts/standard-library.hpp -o "$precompiled" 2>/dev/null; then
+        "${cxx[@]}" -fpch-instantiate-templates -x c++-header scripts/lib/standard-library.hpp -o "$precompiled" 2>/dev/null; then
         header_options=(-Xcxx -include-pch -Xcxx "$precompiled")
     fi
 }

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-ROOT: Path = Path(__file__).resolve().parents[1]
+ROOT: Path = Path(__file__).resolve().parents[2]
 TEST_BUILD: Path = ROOT / ".build/test/release"
 CORES: int = len(os.sched_getaffinity(0))
 # The main module that SwiftPM generates for the tests.
