@@ -52,15 +52,16 @@ extension UnfinishedExchanges {
 }
 
 extension BridgeSessionConnection {
-    /// - Parameter window: the largest window that an earlier connection can have had.
-    package func unfinishedExchanges(window: Int) -> UnfinishedExchanges {
+    /// Assumes the largest window, because an earlier connection may have had another MQTT version, or other settings on
+    /// either side.
+    package func unfinishedExchanges() -> UnfinishedExchanges {
         guard let session, let queue else {
             return UnfinishedExchanges()
         }
         self.shard.beginTick()
         var exchanges: UnfinishedExchanges = UnfinishedExchanges(
             of: session.state,
-            window: min(window, Self.windowMax),
+            window: Self.windowMax,
             nowMilliseconds: self.shard.nowMilliseconds
         )
         // A full disk can store the deletion of a dropped message without its `OwedReleases` entry.

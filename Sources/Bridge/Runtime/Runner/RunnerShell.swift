@@ -288,8 +288,7 @@ final class RunnerShell {
         setup.isCompressed = attempt.isCompressed(after: connAck)
         setup.roundTrip = remote.socket?.roundTrip
         self.reporter.update { [setup] in $0.isCompressed = setup.isCompressed }
-        // An earlier connection may have had a larger window: with another MQTT version, or other settings on either side.
-        let unfinished: UnfinishedExchanges = local.link.unfinishedExchanges(window: BridgeSessionConnection.windowMax)
+        let unfinished: UnfinishedExchanges = local.link.unfinishedExchanges()
         setup.sweep = self.recovery.onConnected(
             isSessionPresent: isResumed && (connAck.properties.maximumQoS ?? .exactlyOnce) == .exactlyOnce,
             local: .init(
