@@ -15,9 +15,9 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 from support import wire
+from support.barrier import wait_until_quiet
 from support.certificates import make_authority
 from support.command_line import run
-from support.control_socket import query
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, require, scaled, unique, until
 from support.message_commands import dunlin, knows, mosquitto, place, reading
 
@@ -218,7 +218,7 @@ class Surroundings:
             env=ENVIRONMENT,
         )
         # Nothing orders the messages of two connections, and the command does not wait for its QoS 0 messages.
-        until(lambda: query(self._node, "status")["broker"]["clients_connected"] == 1, "the command has disconnected")
+        wait_until_quiet(self._node)
         self._client.publish(f"{self.topic}/p", "end", qos=2)
         until(lambda: self._published and self._published[-1][0] == b"end", "all has come")
         output = done.stdout.decode().replace(self.topic, "topic")

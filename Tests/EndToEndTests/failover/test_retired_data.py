@@ -16,6 +16,7 @@ from support.aging import (
     retained,
     wait_for_adoption,
 )
+from support.barrier import wait_until_quiet
 from support.directory_support import ACCEPTED, add_user, admin, login_code, set_role
 from support.dunlin import until
 from support.durable import Flow
@@ -73,9 +74,8 @@ def test_messages_that_a_forgotten_node_accepts_later_reach_the_cluster(site, re
     expect_numbers(b, "historian", range(1, 20))
     until(lambda: retained(a) == retained(b) == {"plant/setpoint": "new"}, "only the new value is retained")
     until(lambda: login_code(b, "press") == ACCEPTED, "the new user can log in")
-    # The client that has just logged in is listed until the node notices that it has disconnected.
-    expected = {"historian", "panel", "newcomer"}
-    until(lambda: client_ids(a) | client_ids(b) == expected, "only the persistent sessions are listed")
+    wait_until_quiet(a, b)
+    assert client_ids(a) | client_ids(b) == {"historian", "panel", "newcomer"}
 
 
 @pytest.mark.full
