@@ -77,7 +77,7 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
         ("persistence true\npersistence_location /mosquitto/data/", "data", "/mosquitto/data/dunlin"),
         ("log_type error\nlog_type warning", "log-level", "warning"),
         ("log_type all", "log-level", "debug"),
-        ("password_file /it's a: #file ", "password-file", "/it's a: #file"),
+        ("password_file /it's a: #file ", "password-file", '"/it\'s a: #file"'),
         ("global_max_connections 9", "max-connections", "9"),
         ("max_topic_alias_broker 4", "outbound-topic-aliases", "4"),
         ("max_inflight_messages 0", "max-inflight", "65535"),
