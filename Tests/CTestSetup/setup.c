@@ -1,8 +1,12 @@
+#include <stdlib.h>
 #include <sys/resource.h>
 
-// `swift test` starts hundreds of brokers at once, which need more than the usual soft limit of 1,024 open files. Swift
-// Testing has no code that runs before all tests.
-__attribute__((constructor)) static void raise_file_limit(void) {
+// Prepares a plain `swift test`, because Swift Testing has no code that runs before all tests.
+__attribute__((constructor)) static void set_up(void) {
+    // Thousands of tests at once would delay the brokers' timers by seconds.
+    setenv("SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH", "8", 0);
+
+    // The brokers need more than the usual soft limit of 1,024 open files.
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
     limit.rlim_cur = limit.rlim_max;
