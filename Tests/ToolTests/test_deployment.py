@@ -61,7 +61,7 @@ def test_every_compose_service_gets_the_same_secret_or_generated_key(optional_li
 
 def test_the_build_context_has_every_script_that_the_dockerfile_runs():
     root = MANIFEST.parents[2]
-    used = set(re.findall(r"scripts/[\w.-]+", (root / "deploy/Dockerfile").read_text()))
+    used = set(re.findall(r"scripts/[\w./-]+", (root / "deploy/Dockerfile").read_text()))
     included = set(re.findall(r"^!(.+)$", (root / ".dockerignore").read_text(), re.MULTILINE))
     assert used and used <= included
 
