@@ -3,7 +3,7 @@
 
 // Prepares a plain `swift test`, because Swift Testing has no code that runs before all tests.
 __attribute__((constructor)) static void set_up(void) {
-    // Thousands of tests at once would delay the brokers' timers by seconds.
+    // Tests with real timers can fail if thousands run at once.
     setenv("SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH", "8", 0);
 
     // The brokers need more than the usual soft limit of 1,024 open files.

@@ -65,9 +65,9 @@ class Records:
 
     def recv(self, count: int) -> bytes:
         if not self.unread:
-            # OpenSSL returns at most one record.
             # The survivor of a failover resets connections. Before Python 3.13, TLS reported that as the end too.
             with contextlib.suppress(ConnectionResetError):
+                # OpenSSL returns at most one record.
                 self.unread = self._socket.recv(16_384)
             self.records.append(self.unread)
         data, self.unread = self.unread[:count], self.unread[count:]
