@@ -283,6 +283,9 @@ extension ClusterSimulation {
         /// A replica node is killed while it adopts a session with a delayed will.
         /// Rule: A delayed will stays stored at the source until its session has migrated.
         case willDuringAdoption
+        /// Like `willFromOldReplica`, but the host of the promoted replica dies after the will has been published.
+        /// Rule: A will that may have missed a session is stored until the host has it.
+        case willOfInterruptedPromotion
         /// QoS 2 jobs are sent to a promoted replica that completes its failover behind a partition.
         /// Rule: Jobs reach a member that was adopted, but not yet replicated, when a partition began.
         case jobsForFinishedPromotion

@@ -35,7 +35,7 @@ extension ClusterSimulation.Script {
             .cleanStartBeforeAdoption, .outageDuringAdoption, .joinBeforeDetection:
             true
         case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion,
-            .briefReturn, .willDuringAdoption:
+            .briefReturn, .willDuringAdoption, .willOfInterruptedPromotion:
             true
         case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
             .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
@@ -95,7 +95,7 @@ extension ClusterSimulation.Script {
             .cleanStartBeforeAdoption, .outageDuringAdoption, .joinBeforeDetection:
             .all
         case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion,
-            .briefReturn, .willDuringAdoption:
+            .briefReturn, .willDuringAdoption, .willOfInterruptedPromotion:
             .all
         case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
             .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,

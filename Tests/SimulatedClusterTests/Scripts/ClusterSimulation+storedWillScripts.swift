@@ -24,7 +24,7 @@ extension ClusterSimulation {
         self.runUntilViolation(milliseconds: 5_000)
     }
 
-    func publishWillFromOldReplica(_ roles: Roles) {
+    func publishWillFromOldReplica(_ roles: Roles, killsHost: Bool = false) {
         let device = self.addWatchedDevice(roles)
         self.move(device, to: roles.primary)
         self.runUntilViolation(milliseconds: 1_500)
@@ -38,6 +38,7 @@ extension ClusterSimulation {
             roles.replicaNode.process?.failover.isLinked(roles.primary.name) == true
         }
         self.end(roles.primary, notifiesPeers: true)
+        if killsHost { self.killHostDuringAdoption(of: device, roles) }
         self.wait("the old replica is promoted") { self.ledger.opened.contains(roles.primary.epoch) }
         self.runUntilViolation(milliseconds: 3_000)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
@@ -51,6 +52,17 @@ extension ClusterSimulation {
         self.move(device, to: roles.primary)
         self.runUntilViolation(milliseconds: 1_500)
         self.end(roles.primary, notifiesPeers: true)
+        self.killHostDuringAdoption(of: device, roles)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.startAndWait(roles.primary)
+        self.waitForRecovery()
+        self.runUntilViolation(milliseconds: 12_000)
+        if self.latestWill(of: device).map({ self.ledger.received(by: 0).contains($0) }) != true {
+            self.reportViolation("the subscriber has not received the will of \(device.name)")
+        }
+    }
+
+    private func killHostDuringAdoption(of device: VirtualClient, _ roles: Roles) {
         self.wait("the adoption begins", stepMilliseconds: 0.02) {
             self.living.contains { $0.process?.session(of: device.clientID) != nil }
         }
@@ -61,13 +73,6 @@ extension ClusterSimulation {
         self.end(roles.replicaNode, notifiesPeers: true)
         self.healPartition()
         self.startAndWait(roles.replicaNode)
-        self.runUntilViolation(milliseconds: 3_000)
-        self.startAndWait(roles.primary)
-        self.waitForRecovery()
-        self.runUntilViolation(milliseconds: 12_000)
-        if self.latestWill(of: device).map({ self.ledger.received(by: 0).contains($0) }) != true {
-            self.reportViolation("the subscriber has not received the will of \(device.name)")
-        }
     }
 
     private func addWatchedDevice(_ roles: Roles) -> VirtualClient {

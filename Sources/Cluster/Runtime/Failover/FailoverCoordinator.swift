@@ -49,8 +49,6 @@ final class FailoverCoordinator {
     var absentAtPartitionEnd: Set<String> = []
     /// The time by which any duplicate sessions that the latest link has revealed must have been merged.
     private var mergeDeadline: NIODeadline = .distantFuture
-    /// Whether this node is a promoted replica that at some time lacked the routes to some sessions of other members.
-    var hasLackedRoutes: Bool = false
 
     /// Installs the coordinator as a delegate of the hub, which retains it.
     init(_ hub: LinkHub, onPeerForgot: @escaping (_ member: String) -> Void) {

@@ -138,7 +138,8 @@ final class PromotedReplica: Sendable {
         )
         // An old replica may lack subscribers that are only on its primary's disk.
         if !isInSync || self.notice.mayBeStale {
-            await self.cluster.run { [cluster] in cluster.state.value.failover.hasLackedRoutes = true }
+            await self.cluster.run { [cluster] in cluster.state.value.failover.outbox?.publishedWills?.onRoutesLacking()
+            }
         }
         // A cancelled task means that the promoted replica is stopping. Without links, its wills would reach no
         // subscriber.
@@ -177,14 +178,16 @@ final class PromotedReplica: Sendable {
 
     /// Closes the storage without deleting it.
     ///
-    /// - Returns: how many messages the replica has stored since its promotion.
+    /// - Returns: how many messages the replica has stored for its sessions since its promotion.
     @discardableResult
     func stop() async -> UInt64 {
         let tasks = self.tasks.withLock { $0.take() } ?? []
         for task in tasks { task.cancel() }
         await self.cluster.stop()
         for task in tasks { await task.value }
-        let stored: UInt64? = await self.cluster.run { [broker] in broker.storedMessageCount }
+        let stored: UInt64? = await self.cluster.run { [broker, cluster] in
+            broker.storedMessageCount - (cluster.state.value.failover.outbox?.publishedWills?.storedCount ?? 0)
+        }
         await self.broker.stopAndRelease()
         return stored ?? 0
     }
@@ -210,7 +213,7 @@ extension ClusterService {
                 .promotion(primary), .member(primary.name), .recoveredMember(primary.name),
                 .member(hub.configuration.name),
             ]
-            if !view.gaps.isSubset(of: ownGaps) { failover.hasLackedRoutes = true }
+            if !view.gaps.isSubset(of: ownGaps) { failover.outbox?.publishedWills?.onRoutesLacking() }
             failover.wantsSeveralReplicas = view.wantsSeveralReplicas
             let names = Set(view.members.map(\.node.name))
             for peer in hub.peers.values where !names.contains(peer.name) && !failover.isPromotedReplica(peer.name) {
@@ -252,10 +255,11 @@ extension ClusterService {
     fileprivate func moveOutbox(to host: NIOLoopBound<FailoverCoordinator>) async -> Bool {
         await self.run {
             let links: Links = self.state.value
-            if links.outboxTransfer == nil, let queue: OutboxQueue = links.failover.outbox?.queue {
-                links.outboxTransfer = OutboxTransfer(from: queue, of: self.broker, to: host)
+            if links.outboxTransfer == nil, let outbox: OutboxCoordinator = links.failover.outbox {
+                let queues: [OutboxQueue] = [outbox.queue, outbox.publishedWills?.queue].compactMap { $0 }
+                links.outboxTransfer = OutboxTransfer(from: queues, of: self.broker, to: host)
             }
-            return links.outboxTransfer?.advance(redirectsWills: links.failover.hasLackedRoutes) ?? true
+            return links.outboxTransfer?.advance() ?? true
         } ?? true
     }
 

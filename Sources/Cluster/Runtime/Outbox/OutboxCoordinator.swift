@@ -50,6 +50,8 @@ final class OutboxCoordinator {
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
     let queue: OutboxQueue
+    /// Nil unless this is a promoted replica.
+    let publishedWills: PublishedWills?
     let members: RosterKeeper
     private let sender: OutboxSender
     private let router: OutboxRouter
@@ -71,11 +73,15 @@ final class OutboxCoordinator {
         let router = OutboxRouter(of: broker)
         self.failover = failover
         self.router = router
+        let onMissing: (Int, String) -> Void = { [weak failover] in
+            failover?.outbox?.count(lost: $0, for: $1, "they are missing from storage")
+        }
+        self.publishedWills = storage.isPromotedReplica ? PublishedWills(of: broker, onMissing: onMissing) : nil
         self.queue = OutboxQueue(
             storage,
+            isStored: storage.isDurable,
             onChange: { [weak failover] in failover?.outbox?.scheduleReview(in: .zero) },
-            onMissing: { [weak failover] in failover?.outbox?.count(lost: $0, for: $1, "they are missing from storage")
-            }
+            onMissing: onMissing
         )
         self.members = RosterKeeper(failover, storage: storage)
         self.sender = OutboxSender(hub: failover.hub, queue: self.queue, router: router)

@@ -21,7 +21,7 @@ final class OutboxSegment {
     }
 }
 
-/// The segments of a node's outbox, oldest first. They are stored if the node has a data directory.
+/// The segments of a node's outbox, oldest first.
 ///
 /// Owned by the link loop.
 final class OutboxQueue {
@@ -31,14 +31,21 @@ final class OutboxQueue {
     private static let residentBytesMax: Int = 2 << 20
 
     let storage: OutboxStorage
+    private let isStored: Bool
     private(set) var segments: [OutboxSegment] = []
     /// Called when a segment is added or can proceed.
     let onChange: () -> Void
     /// Called with the number of messages that could not be read back.
     private let onMissing: (_ count: Int, _ member: String) -> Void
 
-    init(_ storage: OutboxStorage, onChange: @escaping () -> Void, onMissing: @escaping (Int, String) -> Void) {
+    init(
+        _ storage: OutboxStorage,
+        isStored: Bool,
+        onChange: @escaping () -> Void,
+        onMissing: @escaping (Int, String) -> Void
+    ) {
         self.storage = storage
+        self.isStored = isStored
         self.onChange = onChange
         self.onMissing = onMissing
     }
@@ -76,7 +83,7 @@ final class OutboxQueue {
             if last.progress.extend(by: progress) { return last }
             self.evict(last)
         }
-        let segment = OutboxSegment(number: self.storage.isDurable ? self.storage.makeSegmentNumber() : nil, progress)
+        let segment = OutboxSegment(number: self.isStored ? self.storage.makeSegmentNumber() : nil, progress)
         (segment.lane, segment.records, segment.isOpen) = (lane, ByteBuffer(), true)
         if let number: UInt64 = segment.number { self.storage.setLabel(progress.label, of: number) }
         self.segments.append(segment)

@@ -7,10 +7,10 @@ import Synchronization
 ///
 /// Owned by the promoted replica's link loop.
 final class OutboxTransfer {
-    private let queue: OutboxQueue
+    private let queues: [OutboxQueue]
     private let broker: Broker
     private let host: NIOLoopBound<FailoverCoordinator>
-    private var moving: (segment: OutboxSegment, isStored: Flag)?
+    private var moving: (queue: OutboxQueue, segment: OutboxSegment, isStored: Flag)?
 
     /// Set by the host once it has stored a segment. The host cannot call back, because the promoted replica's loop may
     /// end first.
@@ -18,31 +18,23 @@ final class OutboxTransfer {
         let value: Atomic<Bool> = Atomic(false)
     }
 
-    init(from queue: OutboxQueue, of broker: Broker, to host: NIOLoopBound<FailoverCoordinator>) {
-        self.queue = queue
+    init(from queues: [OutboxQueue], of broker: Broker, to host: NIOLoopBound<FailoverCoordinator>) {
+        self.queues = queues
         self.broker = broker
         self.host = host
     }
 
     /// Takes the next step, and returns whether nothing is left.
-    ///
-    /// - Parameter redirectsWills: the wills that the promoted replica has published may have missed some sessions.
-    func advance(redirectsWills: Bool) -> Bool {
-        if let (segment, isStored) = self.moving {
+    func advance() -> Bool {
+        if let (queue, segment, isStored) = self.moving {
             guard isStored.value.load(ordering: .acquiring) else { return false }
             self.moving = nil
-            self.queue.remove(segment)
+            queue.remove(segment)
         }
-        if redirectsWills {
-            let progress = SegmentProgress(for: NodeID(name: "", epoch: Redirection.everySession), .abandoned)
-            if self.queue.append(OutboxRecords.redirectable(self.broker.takePublishedWills()), progress) != nil {
-                RecoveryBranch.willsRedirected.mark()
-            }
-        }
-        guard let segment: OutboxSegment = self.queue.segments.first else { return true }
-        let isStored = Flag()
-        self.moving = (segment, isStored)
-        self.queue.load(segment) { [host, broker] in
+        guard let queue = self.queues.first(where: { !$0.segments.isEmpty }) else { return true }
+        let (segment, isStored): (OutboxSegment, Flag) = (queue.segments[0], Flag())
+        self.moving = (queue, segment, isStored)
+        queue.load(segment) { [host, broker] in
             let (label, now): (String, UInt64) = (segment.progress.label, broker.nowMilliseconds)
             host.eventLoop.execute { [records = segment.records] in
                 guard var records, let outbox: OutboxCoordinator = host.value.outbox else { return }

@@ -98,6 +98,7 @@ final class Shard {
     var willStore: WillStore
     /// The outbox that was loaded from storage. The link shard holds it until the cluster takes it over.
     var loadedOutbox: StoredOutbox?
+    var onWillPublished: ((_ record: ByteBuffer) -> Void)?
     @exclusivity(unchecked) var peerPromises = PeerPromises()
     @exclusivity(unchecked) var eventBatch: ShardEvents.Batch = ShardEvents.Batch()
     var recentDrops: DropReporter.Recent = DropReporter.Recent()

@@ -48,9 +48,10 @@ extension Broker {
         self.shared.wills.hasRecentlyPublished(willOf: ClientID(text: clientID), nowSeconds: self.linkLoop.now.seconds)
     }
 
-    /// The records of the wills that a promoted replica has published since the last call.
-    package func takePublishedWills() -> ByteBuffer {
-        self.shared.wills.publishedRecords.withLock { exchange(&$0, with: ByteBuffer()) }
+    /// Passes the record of each will that a promoted replica publishes to `body`, within the will's tick. A promoted
+    /// replica has only one shard.
+    package func observePublishedWills(_ body: @escaping (ByteBuffer) -> Void) {
+        self.linkShard.onWillPublished = body
     }
 
     /// Publishes the stored wills that belong to no session.

@@ -43,10 +43,10 @@ extension Shard {
         func route(_ message: MessageView) {
             guard let admitted = self.wills.admit(own: message) else { return }
             self.willStore.onPublished()
-            if self.shared.configuration.promotion != nil {
+            if let onWillPublished {
                 var record = ByteBuffer()
                 MessageRecord.appendWithLength(admitted, qos: admitted.qos, to: &record)
-                self.shared.wills.publishedRecords.withLock { [record] in _ = $0.writeImmutableBuffer(record) }
+                onWillPublished(record)
             }
             PublicationTime.with(self.shared.wallClock(), addedTo: admitted) { dated in
                 awaitsPeers = self.delivery.publish(dated, publisher: session).awaits.peers

@@ -100,8 +100,6 @@ final class WillRegistry: Sendable {
     let soleLostPeer = Mutex<(name: String, epoch: UInt64)?>(nil)
     /// Stored wills have been loaded, and the subscriptions of the other nodes may not be known yet.
     let awaitsRoutes = Atomic<Bool>(false)
-    /// For a promoted replica, the records of the wills that it has published.
-    let publishedRecords = Mutex(ByteBuffer())
 
     var serial: UInt64 { self.lastSerial.load(ordering: .acquiring) }
 
