@@ -283,7 +283,7 @@ extension ClusterSimulation {
         /// A replica node is killed while it adopts a session with a delayed will.
         /// Rule: A delayed will stays stored at the source until its session has migrated.
         case willDuringAdoption
-        /// Like `willFromOldReplica`, but the host of the promoted replica dies after the will has been published.
+        /// A promoted replica publishes a will without the route to its absent subscriber, and then its host is killed.
         /// Rule: A will that may have missed a session is stored until the host has it.
         case willOfInterruptedPromotion
         /// QoS 2 jobs are sent to a promoted replica that completes its failover behind a partition.

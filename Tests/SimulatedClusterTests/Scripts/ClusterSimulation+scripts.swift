@@ -73,7 +73,7 @@ extension ClusterSimulation {
         case .willOnUnconfirmedLink: self.losePowerWithUnconfirmedWill(roles)
         case .willDuringAdoption: self.dieWhileAdoptingWill(roles)
         case .willFromOldReplica: self.publishWillFromOldReplica(roles)
-        case .willOfInterruptedPromotion: self.publishWillFromOldReplica(roles, killsHost: true)
+        case .willOfInterruptedPromotion: self.interruptPromotionAfterWill(roles)
         case .jobsForFinishedPromotion: self.sendJobsToUnreachablePromotion(roles)
         case .deathAfterResumption: self.dieAfterResumption(roles)
         case .lostBatch: self.loseBatch(roles)

@@ -1,5 +1,6 @@
 @testable import Cluster
 @testable import DunlinClusterCore
+@testable import LocalBroker
 
 /// Scripts that endanger the will of a device that never returns.
 extension ClusterSimulation {
@@ -24,7 +25,7 @@ extension ClusterSimulation {
         self.runUntilViolation(milliseconds: 5_000)
     }
 
-    func publishWillFromOldReplica(_ roles: Roles, killsHost: Bool = false) {
+    func publishWillFromOldReplica(_ roles: Roles) {
         let device = self.addWatchedDevice(roles)
         self.move(device, to: roles.primary)
         self.runUntilViolation(milliseconds: 1_500)
@@ -38,12 +39,46 @@ extension ClusterSimulation {
             roles.replicaNode.process?.failover.isLinked(roles.primary.name) == true
         }
         self.end(roles.primary, notifiesPeers: true)
-        if killsHost { self.killHostDuringAdoption(of: device, roles) }
         self.wait("the old replica is promoted") { self.ledger.opened.contains(roles.primary.epoch) }
         self.runUntilViolation(milliseconds: 3_000)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
         self.startAndWait(roles.primary)
         self.waitForRecovery()
+    }
+
+    func interruptPromotionAfterWill(_ roles: Roles) {
+        let device = self.addDevice()
+        self.move(device, to: roles.primary)
+        self.runUntilViolation(milliseconds: 1_500)
+        // Without further replicas, only the third node's disk will have the subscriber's session.
+        for node in [roles.primary, roles.third] {
+            node.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort)
+        }
+        self.end(roles.replicaNode, notifiesPeers: true)
+        self.runUntilViolation(milliseconds: 3_000)
+        let watcher = self.addWatcher(roles)
+        self.end(roles.third, notifiesPeers: true)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.start(roles.replicaNode)
+        self.wait("the replica node can prove a death", stepMilliseconds: 0.02) {
+            roles.replicaNode.process?.failover.isLinked(roles.primary.name) == true
+        }
+        self.end(roles.primary, notifiesPeers: true)
+        // A promoted replica releases its sessions only after it has published its wills.
+        self.wait("the session is adopted", stepMilliseconds: 0.02) {
+            roles.replicaNode.process?.session(of: device.clientID)?.phase == .present
+        }
+        self.end(roles.replicaNode, notifiesPeers: true)
+        self.startAndWait(roles.replicaNode)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.startAndWait(roles.third)
+        // The primary's own disk would supply the will.
+        roles.primary.replaceDisk(with: VirtualDisk())
+        self.startAndWait(roles.primary)
+        self.waitForRecovery()
+        self.move(watcher, to: roles.third)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.expectWill(of: device, at: watcher)
     }
 
     func dieWhileAdoptingWill(_ roles: Roles) {
@@ -52,17 +87,6 @@ extension ClusterSimulation {
         self.move(device, to: roles.primary)
         self.runUntilViolation(milliseconds: 1_500)
         self.end(roles.primary, notifiesPeers: true)
-        self.killHostDuringAdoption(of: device, roles)
-        self.runUntilViolation(milliseconds: 3_000)
-        self.startAndWait(roles.primary)
-        self.waitForRecovery()
-        self.runUntilViolation(milliseconds: 12_000)
-        if self.latestWill(of: device).map({ self.ledger.received(by: 0).contains($0) }) != true {
-            self.reportViolation("the subscriber has not received the will of \(device.name)")
-        }
-    }
-
-    private func killHostDuringAdoption(of device: VirtualClient, _ roles: Roles) {
         self.wait("the adoption begins", stepMilliseconds: 0.02) {
             self.living.contains { $0.process?.session(of: device.clientID) != nil }
         }
@@ -73,11 +97,32 @@ extension ClusterSimulation {
         self.end(roles.replicaNode, notifiesPeers: true)
         self.healPartition()
         self.startAndWait(roles.replicaNode)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.startAndWait(roles.primary)
+        self.waitForRecovery()
+        self.runUntilViolation(milliseconds: 12_000)
+        self.expectWill(of: device, at: self.clients[0])
+    }
+
+    private func expectWill(of device: VirtualClient, at watcher: VirtualClient) {
+        if self.latestWill(of: device).map({ self.ledger.received(by: watcher.index).contains($0) }) != true {
+            self.reportViolation("the subscriber has not received the will of \(device.name)")
+        }
     }
 
     private func addWatchedDevice(_ roles: Roles) -> VirtualClient {
-        self.ledger.owedByAllNodes = [self.join(roles.third, subscribing: ["\(Self.willTopic)#"]).index]
+        _ = self.addWatcher(roles)
+        return self.addDevice()
+    }
+
+    private func addWatcher(_ roles: Roles) -> VirtualClient {
+        let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
+        self.ledger.owedByAllNodes = [watcher.index]
         self.runUntilViolation(milliseconds: 1_500)
+        return watcher
+    }
+
+    private func addDevice() -> VirtualClient {
         let device = self.addClient(isPersistent: true)
         device.neverReturns = true
         device.willDelaySeconds = 0

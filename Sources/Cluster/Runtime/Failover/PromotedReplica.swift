@@ -138,7 +138,8 @@ final class PromotedReplica: Sendable {
         )
         // An old replica may lack subscribers that are only on its primary's disk.
         if !isInSync || self.notice.mayBeStale {
-            await self.cluster.run { [cluster] in cluster.state.value.failover.outbox?.publishedWills?.onRoutesLacking()
+            await self.cluster.run { [cluster] in
+                cluster.state.value.failover.outbox?.publishedWills?.onRoutesLacking()
             }
         }
         // A cancelled task means that the promoted replica is stopping. Without links, its wills would reach no
