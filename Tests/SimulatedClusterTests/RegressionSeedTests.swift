@@ -20,6 +20,10 @@ struct RegressionSeedTests {
             (.all, 86),
             // A migrated session still rejected a lagging peer's messages after that peer's copy was merged into it.
             (.all, 836_476_440),
+            // A promoted replica's host failed before it had redirected a will.
+            (.all, 730_001_083),
+            // A slow claim accepted an abandoned CONNECT after the client's next one.
+            (.crashes, 730_001_081),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
         ] as [(ClusterSimulation.FaultProfile, UInt64)]

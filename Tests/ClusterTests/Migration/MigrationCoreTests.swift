@@ -86,6 +86,35 @@ struct MigrationCoreTests {
         #expect(actions.last == expected)
     }
 
+    @Test(
+        "a slow claim is refused if the same user has meanwhile connected to a node that may have stopped waiting",
+        arguments: [
+            (milliseconds: 5_000, userName: nil, isTransfer: false, isRefused: true),
+            (milliseconds: 500, userName: nil, isTransfer: false, isRefused: false),
+            (milliseconds: 5_000, userName: "other", isTransfer: false, isRefused: false),
+            (milliseconds: 5_000, userName: nil, isTransfer: true, isRefused: false),
+        ] as [(Int64, String?, Bool, Bool)]
+    )
+    func slowClaim(milliseconds: Int64, userName: String?, isTransfer: Bool, isRefused: Bool) {
+        var core = MigrationCore(name: "a", epoch: 0)
+        _ = core.onLinkUp("b", now: self.now)
+        let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: true, epoch: 8, now: self.now)
+        let later = MigrationMessage.Claim(
+            number: 1,
+            epoch: 9,
+            discards: true,
+            clientID: "s",
+            userName: userName,
+            isTransfer: isTransfer
+        )
+        _ = core.onMessage(.claim(later), from: "b", now: self.now)
+        let end = self.now + .milliseconds(milliseconds)
+        let actions = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: end)
+        #expect(
+            actions.suffix(2) == [.finish(number, sources: [], isRefused ? .superseded : nil), .fence(self.key, later)]
+        )
+    }
+
     @Test("after a cancelled claim, the source tells the claimant that it still has the session")
     func reportsRemainingSessions() {
         var core = self.source()

@@ -297,6 +297,7 @@ extension MigrationCore {
         else {
             return []
         }
+        if claim.refusal == nil, claim.mayBeSuperseded(at: now) { claim.refusal = .superseded }
         if claim.isOvertaken, claim.isForAnyNode, claim.incoming.isEmpty, claim.refusal == nil {
             claim.refusal = .interrupted
             RecoveryBranch.claimMissedAdoption.mark()

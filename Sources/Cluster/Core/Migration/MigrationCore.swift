@@ -205,6 +205,13 @@ package struct MigrationCore: Sendable {
         var held: [(from: String, claim: MigrationMessage.Claim)] = []
 
         var number: UInt64 { self.message.number }
+
+        /// Whether a deferred claim of the same user may have stopped waiting for this node, so that the client's later
+        /// connection has been accepted. If this connection were accepted after it, its will would count as the latest.
+        func mayBeSuperseded(at now: NIODeadline) -> Bool {
+            now >= self.deadline
+                && self.held.contains { !$0.claim.isTransfer && $0.claim.userName == self.message.userName }
+        }
     }
 
     let name: String
