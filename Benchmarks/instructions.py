@@ -142,9 +142,8 @@ def measure(program: str, scenario: Scenario, profiles: Path | None) -> float:
         baseline = count(nodes, scenario, few)
         total = count(nodes, scenario, few + scenario.messages)
         if profiles:
-            profiles.mkdir(parents=True, exist_ok=True)
             for node in nodes:
-                shutil.copy(node.profile, profiles / f"{scenario.name}.{node.addresses['name']}")
+                node.save_profile(profiles, scenario.name)
         return (total - baseline) / scenario.messages
 
 

@@ -222,8 +222,7 @@ def count_instructions(options: argparse.Namespace, name: str, flags: list[str])
         batches = max(1, scenario.messages // TOPICS)
         counts = [count(batches) / (batches * TOPICS) for _ in range(2 * options.rounds)]
         for node in nodes if options.profiles else []:
-            options.profiles.mkdir(parents=True, exist_ok=True)
-            shutil.copy(node.profile, options.profiles / f"{name}.{node.addresses['name']}")
+            node.save_profile(options.profiles, name)
         return counts
 
 

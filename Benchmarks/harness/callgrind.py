@@ -74,6 +74,15 @@ class ProfiledNode:
         self.dumps += 1
         return int(re.findall(r"^totals: (\d+)", self.profile.read_text(errors="replace"), re.MULTILINE)[0])
 
+    def save_profile(self, folder: Path, name: str) -> None:
+        """Saves the latest profile for callgrind_annotate.
+
+        That tool counts a call that began before the dump, which has a count of 0, as the caller's own cost.
+        """
+        folder.mkdir(parents=True, exist_ok=True)
+        profile: bytes = self.profile.read_bytes().replace(b"\ncalls=0 ", b"\ncalls=1 ")
+        (folder / f"{name}.{self.addresses['name']}").write_bytes(profile)
+
     def wait_for_peer(self, needs_replica: bool) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
