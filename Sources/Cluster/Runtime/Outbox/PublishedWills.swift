@@ -4,9 +4,9 @@ import NIOCore
 
 /// The wills that a promoted replica has published, for the sessions to which it had no routes.
 ///
-/// Once routes are known to have been lacking, the wills become outbox segments, which `OutboxTransfer` moves to the host.
-/// They are stored in the write that deletes the will, so they survive if the host fails first. Until then they are kept
-/// only in memory, because redirecting them without need could duplicate them.
+/// While no route is known to be lacking, the wills are kept only in memory, because redirecting them without need could
+/// duplicate them. Once one is, they are stored as outbox segments, which `OutboxTransfer` moves to the host. Each later
+/// will is added in the same write that deletes its row, so it survives a failure of the host.
 ///
 /// Owned by the promoted replica's link loop.
 final class PublishedWills {
