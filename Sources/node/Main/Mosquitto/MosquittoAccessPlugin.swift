@@ -6,22 +6,21 @@ struct MosquittoAccessPlugin {
         case dynamicSecurity, goAuth
     }
 
-    private static let optionPrefixes: [String] = ["plugin_opt_", "auth_opt_"]
-
     let kind: Kind
     /// The line that loads the plugin.
     let line: MosquittoLine
     /// The last line for each option, by its name without the prefix.
-    private(set) var options: [String: MosquittoLine] = [:]
+    let options: [String: MosquittoLine]
     /// The indices of the lines that load, configure or use the plugin.
-    private var indices: [Int]
+    private let indices: [Int]
 
-    private init?(_ line: MosquittoLine, at index: Int) {
-        let name: Substring = (line.words.last ?? "").split(whereSeparator: { $0 == "/" || $0 == "\\" }).last ?? ""
+    private init?(_ plugin: MosquittoPlugin, in lines: [MosquittoLine]) {
+        let name: Substring = plugin.fileName
         guard name.hasPrefix("mosquitto_dynamic_security.") || name.contains("go-auth") else { return nil }
         self.kind = name.contains("go-auth") ? .goAuth : .dynamicSecurity
-        self.line = line
-        self.indices = [index]
+        self.line = plugin.line
+        self.options = Dictionary(plugin.options.map { ($0.name, lines[$0.index]) }) { _, later in later }
+        self.indices = plugin.indices + plugin.options.map(\.index)
     }
 
     /// The backends of mosquitto-go-auth.
@@ -65,7 +64,7 @@ struct MosquittoAccessPlugin {
     ) -> MosquittoAccessPlugin? {
         var chosen: MosquittoAccessPlugin?
         var consumed: Set<Int> = []
-        for plugin in Self.find(in: lines) {
+        for plugin in MosquittoPlugin.all(in: lines).compactMap({ Self($0, in: lines) }) {
             let first: MosquittoAccessPlugin = chosen ?? plugin
             let isSame: Bool =
                 first.kind == plugin.kind && first.options.mapValues(\.value) == plugin.options.mapValues(\.value)
@@ -75,37 +74,12 @@ struct MosquittoAccessPlugin {
             }
             chosen = first
             for index in plugin.indices {
-                lines[index].pluginScope = MosquittoFilePlugins.scopes[lines[index].option]
+                lines[index].pluginScope = MosquittoPlugin.scopes[lines[index].option]
                 lines[index].usesAccessPlugin = true
                 if lines[index].pluginScope == nil { consumed.insert(index) }
             }
         }
         lines = lines.enumerated().filter { !consumed.contains($0.offset) }.map(\.element)
         return chosen
-    }
-
-    private static func find(in lines: [MosquittoLine]) -> [MosquittoAccessPlugin] {
-        var plugins: [MosquittoAccessPlugin?] = []
-        var named: [String: Int] = [:]
-        // Options belong to the plugin that was last loaded or used.
-        var current: Int?
-        for (index, line) in lines.enumerated() {
-            switch line.option {
-            case "plugin", "auth_plugin", "global_plugin", "plugin_load":
-                if line.option == "plugin_load" { named[line.word] = plugins.count }
-                current = plugins.count
-                plugins.append(MosquittoAccessPlugin(line, at: index))
-            case "plugin_use":
-                current = named[line.word]
-                if let current { plugins[current]?.indices.append(index) }
-            default:
-                guard let current, !line.value.isEmpty,
-                    let prefix: String = Self.optionPrefixes.first(where: { line.option.hasPrefix($0) })
-                else { continue }
-                plugins[current]?.options[String(line.option.dropFirst(prefix.count))] = line
-                plugins[current]?.indices.append(index)
-            }
-        }
-        return plugins.compactMap(\.self)
     }
 }
