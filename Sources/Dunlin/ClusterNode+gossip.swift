@@ -5,6 +5,7 @@ import Gossip
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 
 /// How a node announces itself to the cluster.
 extension ClusterNode {
@@ -33,7 +34,8 @@ extension ClusterNode {
         }
         gossipConfiguration.changeKeys = ClusterSecurity(configuration).changeKeys(cluster)
         if case .directory = configuration.broker.storage {
-            Self.addRememberedMembers(to: &gossipConfiguration, broker)
+            gossipConfiguration.rememberedMembers = broker.storedMembers
+            gossipConfiguration.storeRememberedMembers = { broker.keep(members: $0) }
         }
         gossipConfiguration.prepareListener = { [logger = configuration.logger] in
             try AcceptPause.add(to: $0, leaving: .peers, logger: logger)
@@ -75,20 +77,6 @@ extension ClusterNode {
             tags[listener.name] = broker.address(ofListener: listener.name)?.port.map { "\($0)" }
         }
         return tags
-    }
-
-    /// Passes the members that the node knew before its restart to gossip, and lets gossip store the current members.
-    private static func addRememberedMembers(to configuration: inout GossipConfiguration, _ broker: Broker) {
-        configuration.rememberedMembers = broker.storedMembers.map {
-            .init(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)
-        }
-        configuration.storeRememberedMembers = { rememberedMembers in
-            broker.keep(
-                members: rememberedMembers.map {
-                    KnownMember(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)
-                }
-            )
-        }
     }
 
     private static func addSystemTopicValues(

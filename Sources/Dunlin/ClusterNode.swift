@@ -7,6 +7,7 @@ public import LocalBroker
 import Logging
 import NIOCore
 public import ServiceLifecycle
+import Support
 import Synchronization
 
 #if canImport(Glibc)

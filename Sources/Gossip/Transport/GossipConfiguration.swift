@@ -1,5 +1,6 @@
 package import Logging
 package import NIOCore
+package import Support
 
 /// The settings with which a node takes part in cluster membership.
 package struct GossipConfiguration: Sendable {
@@ -28,23 +29,6 @@ package struct GossipConfiguration: Sendable {
         }
     }
 
-    /// A member that is remembered across restarts, and its address.
-    package struct RememberedMember: Sendable, Equatable {
-        package var name: String
-        /// An address literal.
-        package var host: String
-        package var port: Int
-        /// Whether the member has left the cluster gracefully.
-        package var hasLeft: Bool
-
-        package init(name: String, host: String, port: Int, hasLeft: Bool = false) {
-            self.name = name
-            self.host = host
-            self.port = port
-            self.hasLeft = hasLeft
-        }
-    }
-
     /// The port of memberlist and Serf.
     package static let defaultPort = 7_946
     /// memberlist's default packet size, which fits into an Ethernet frame with room for a tunnel's headers.
@@ -64,10 +48,10 @@ package struct GossipConfiguration: Sendable {
     package var seeds: [Seed]
     /// Members remembered from the previous run. They are probed for an hour from the start. Entries whose host is not
     /// an address literal are ignored.
-    package var rememberedMembers: [RememberedMember] = []
+    package var rememberedMembers: [KnownMember] = []
     /// Stores the members to be remembered at the next start, at most 64. Called on the gossip event loop soon after
     /// they have changed; must not block.
-    package var storeRememberedMembers: (@Sendable ([RememberedMember]) -> Void)?
+    package var storeRememberedMembers: (@Sendable ([KnownMember]) -> Void)?
     /// This node's tags, which must fit into 512 bytes in total. The key `epoch` is reserved.
     package var tags: [String: String]
     package var profile: GossipProfile

@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import Support
 
 /// What was last passed to `GossipConfiguration.storeRememberedMembers`, so that the callback runs only for changes.
 struct RememberedMemberState {
@@ -42,7 +43,7 @@ extension GossipShell {
 
 extension RememberedMember {
     /// - Returns: nil if the host is not an IP address or the port is invalid.
-    init?(_ remembered: GossipConfiguration.RememberedMember) {
+    init?(_ remembered: KnownMember) {
         guard let port = UInt16(exactly: remembered.port), port > 0,
             let address = NodeAddress(literal: remembered.host, port: port)
         else { return nil }

@@ -1,6 +1,7 @@
 import Foundation
 import Logging
 import NIOCore
+import Support
 import Synchronization
 import TestSupport
 import Testing
@@ -124,7 +125,7 @@ struct GossipNodeTests {
     @Test("a node that restarts at another address finds the cluster through its remembered members")
     func rememberedMembers() async throws {
         let nodes = try await self.startCluster(2)
-        let stored = Mutex<[GossipConfiguration.RememberedMember]>([])
+        let stored = Mutex<[KnownMember]>([])
         var configuration = GossipConfiguration(
             name: "n3",
             bindAddress: "127.0.0.3",

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 import TestSupport
 import Testing
 

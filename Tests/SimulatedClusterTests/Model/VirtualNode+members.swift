@@ -1,3 +1,5 @@
+import Support
+
 @testable import LocalBroker
 
 /// Stores the known members in the data directory, as gossip does for a `ClusterNode`.

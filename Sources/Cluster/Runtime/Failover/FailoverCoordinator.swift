@@ -1,6 +1,7 @@
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
+import Support
 
 /// Follows the cluster's failovers on behalf of one node's links: connects them to promoted replicas, and tells the
 /// broker when sessions may have second copies. `FailoverCore` decides, and `PromotionShell` promotes this node's own

@@ -1,24 +1,10 @@
 import NIOCore
+package import Support
 
-/// A cluster member that this broker has been in contact with, and its address.
-package struct KnownMember: Sendable, Hashable {
+extension KnownMember {
     static let settingName = "members"
     /// Precedes the name on an additional line for a member that has left. Earlier releases skip it as malformed.
     private static let leftPrefix: String = "left - "
-
-    package var name: String
-    /// An IP address.
-    package var host: String
-    package var port: Int
-    /// Whether the member has left the cluster gracefully.
-    package var hasLeft: Bool
-
-    package init(name: String, host: String, port: Int, hasLeft: Bool = false) {
-        self.name = name
-        self.host = host
-        self.port = port
-        self.hasLeft = hasLeft
-    }
 
     /// Reads a line of `setting`; nil if it is malformed.
     private init?(_ line: Substring) {
