@@ -198,9 +198,7 @@ struct BrokerStorage: Sendable {
         var use: SessionsUse?
         var hasDirectory: Bool = false
         var isIncomplete: Bool = false
-        var key: StorageKey?
-        repeat {
-            let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
+        try await storage.forEachPage(of: .settings) { page in
             for case .setting(let setting) in page {
                 switch setting.name {
                 case _ where setting.isDirectoryRecord: hasDirectory = true
@@ -224,8 +222,7 @@ struct BrokerStorage: Sendable {
                     if let row = StoredTemporaryBan(setting) { temporaryBans.append(row) }
                 }
             }
-            key = page.last?.key
-        } while key != nil
+        }
         positions.sort { $0.epoch > $1.epoch }
         let stale = positions.dropFirst(Self.peerPositionsMax)
         positions.removeLast(stale.count)
@@ -321,14 +318,7 @@ struct BrokerStorage: Sendable {
     ///
     /// - Throws: `BrokerError` if they cannot be read.
     func forEach(_ table: StorageTable, _ body: (StoredValue) -> Void) async throws {
-        try await self.reading {
-            var key: StorageKey?
-            repeat {
-                let page = try await self.storage.read(table, after: key, limit: Self.pageCount)
-                for value in page { body(value) }
-                key = page.last?.key
-            } while key != nil
-        }
+        try await self.reading { try await self.storage.forEachPage(of: table) { $0.forEach(body) } }
     }
 
     /// Reads all deliveries in order, page by page. `wants` decides which of their messages are read too.

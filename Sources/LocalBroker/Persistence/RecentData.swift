@@ -72,13 +72,13 @@ struct RecentData {
     /// - Returns: the sessions that have recent messages.
     private func copyQueues(since start: IsolationStart) async throws -> Set<UInt64> {
         var outbox: Set<UInt64> = []
-        try await self.forEachPage(of: .sessions) { page in
+        try await self.source.forEachPage(of: .sessions, limit: Self.pageCount) { page in
             for case .session(let session) in page where session.clientID.hasPrefix(StoredOutbox.clientPrefix) {
                 outbox.insert(session.number)
             }
         }
         var sessions: Set<UInt64> = []
-        try await self.forEachPage(of: .deliveries) { page in
+        try await self.source.forEachPage(of: .deliveries, limit: Self.pageCount) { page in
             var deliveries: [Stored.Delivery] = []
             for case .delivery(let delivery) in page { deliveries.append(delivery) }
             var changes: [StorageChange] = []
@@ -116,18 +116,9 @@ struct RecentData {
     }
 
     private func copy(_ table: StorageTable, where isWanted: (StoredValue) -> Bool) async throws {
-        try await self.forEachPage(of: table) { page in
+        try await self.source.forEachPage(of: table, limit: Self.pageCount) { page in
             let changes = page.filter(isWanted).map(StorageChange.put)
             if !changes.isEmpty { try await self.target.write(changes, isDurable: false) }
         }
-    }
-
-    private func forEachPage(of table: StorageTable, _ body: ([StoredValue]) async throws -> Void) async throws {
-        var key: StorageKey?
-        repeat {
-            let page = try await self.source.read(table, after: key, limit: Self.pageCount)
-            try await body(page)
-            key = page.last?.key
-        } while key != nil
     }
 }

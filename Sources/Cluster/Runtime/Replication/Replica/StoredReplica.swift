@@ -66,8 +66,6 @@ struct ReplicaHeader: Hashable, Sendable {
 struct StoredReplica: Sendable {
     typealias StorageFactory = @Sendable () -> any Storage
 
-    private static let pageCount = 1_000
-
     private(set) var header: ReplicaHeader
     private(set) var storage: any Storage
     /// Nil if the replica is in memory.
@@ -133,9 +131,7 @@ struct StoredReplica: Sendable {
         var header: ReplicaHeader?
         var wasPromoted: Bool = false
         var isIncomplete: Bool = false
-        var key: StorageKey?
-        repeat {
-            let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
+        try await storage.forEachPage(of: .settings) { page in
             for case .setting(let setting) in page where !setting.isReplicated {
                 switch setting.name {
                 case ReplicaHeader.settingName: header = ReplicaHeader(setting)
@@ -143,8 +139,7 @@ struct StoredReplica: Sendable {
                 default: wasPromoted = true
                 }
             }
-            key = page.last?.key
-        } while key != nil
+        }
         guard let header else {
             try await storage.close()
             return nil
@@ -156,11 +151,9 @@ struct StoredReplica: Sendable {
         self.directory = directory
         self.header.isUnverified = (storage as? SQLiteStorage)?.isVerified == false
         if isIncomplete { self.markRepaired() }
-        repeat {
-            let page = try await storage.read(.sessions, after: key, limit: Self.pageCount)
+        try await storage.forEachPage(of: .sessions) { page in
             for value in page { self.note(.put(value)) }
-            key = page.last?.key
-        } while key != nil
+        }
     }
 
     /// Opens the storage again after `close`, which repairs it if necessary.
