@@ -54,11 +54,6 @@ package struct DirectoryBan: Equatable, Sendable {
     package var expiresAt: Int64?
     package var reason: String?
 
-    package init(expiresAt: Int64? = nil, reason: String? = nil) {
-        self.expiresAt = expiresAt
-        self.reason = reason
-    }
-
     func isActive(now: Int64) -> Bool { now < self.expiresAt ?? .max }
 }
 

@@ -37,11 +37,6 @@ package struct DirectoryKey: Hashable, Comparable, Codable, Sendable, CustomStri
     package let kind: Kind
     package let name: String
 
-    package init(kind: Kind, name: String) {
-        self.kind = kind
-        self.name = name
-    }
-
     package static func user(_ name: String) -> DirectoryKey { DirectoryKey(kind: .user, name: name) }
 
     package static func role(_ name: String) -> DirectoryKey { DirectoryKey(kind: .role, name: name) }

@@ -38,9 +38,6 @@ package struct DirectoryRecord: Equatable, Sendable, CustomStringConvertible {
     /// The value of the record's row in storage.
     package var settingValue: String { Base64.encode(self.bytes) }
 
-    /// See `DirectoryAccount.deletionStamp`.
-    package var deletionStamp: Int64 { self.versions.deletionStamp }
-
     package var description: String { self.key.description }
 
     /// Decodes the record.

@@ -35,10 +35,7 @@ final class QueueStore {
         }
     }
 
-    func takeWaiters() -> [@Sendable (Bool) -> Void] {
-        defer { self.waiters = [] }
-        return self.waiters
-    }
+    func takeWaiters() -> [@Sendable (Bool) -> Void] { exchange(&self.waiters, with: []) }
 
     private func tryToWrite(_ batch: QueueLog.Batch, isRepeated: Bool, whenDone: @escaping (Bool) -> Void) {
         self.attempt(batch).assumeIsolated().whenComplete { result in

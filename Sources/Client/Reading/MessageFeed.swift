@@ -21,10 +21,7 @@ final class MessageFeed: Sendable {
         var end: Result<Void, MQTTError>?
         var waiting: [CheckedContinuation<Void, Never>] = []
 
-        mutating func takeWaiting() -> [CheckedContinuation<Void, Never>] {
-            defer { self.waiting = [] }
-            return self.waiting
-        }
+        mutating func takeWaiting() -> [CheckedContinuation<Void, Never>] { exchange(&self.waiting, with: []) }
     }
 
     let options: ReadingOptions

@@ -70,10 +70,7 @@ struct Unsubscriptions {
         self.unsent = []
     }
 
-    mutating func takeCompletions() -> [Completion] {
-        defer { self.completions = [] }
-        return self.completions
-    }
+    mutating func takeCompletions() -> [Completion] { exchange(&self.completions, with: []) }
 
     private mutating func finish(_ removal: Removal, _ error: MQTTError?) {
         guard let caller = removal.caller, let progress = self.callers.removeValue(forKey: caller) else { return }

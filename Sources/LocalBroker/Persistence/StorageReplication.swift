@@ -35,11 +35,6 @@ package struct StoredBatch: Sendable, Equatable {
     /// The changes, in any order and with each key at most once. Empty if the batch only serves to wait for earlier
     /// changes that no replica had.
     package var changes: [StorageChange]
-
-    package init(number: UInt64, changes: [StorageChange]) {
-        self.number = number
-        self.changes = changes
-    }
 }
 
 extension StorageKey {

@@ -7,7 +7,6 @@ struct Cursor {
     let end: Int
 
     var isAtEnd: Bool { self.offset >= self.end }
-    var remaining: Int { self.end - self.offset }
 
     init(offset: Int, end: Int) {
         self.offset = offset

@@ -33,14 +33,6 @@ enum PropertyIdentifier: UInt8, CaseIterable, Sendable {
 struct PropertySet: OptionSet, Sendable {
     let rawValue: UInt64
 
-    init(rawValue: UInt64) {
-        self.rawValue = rawValue
-    }
-
-    init(_ identifiers: PropertyIdentifier...) {
-        self.rawValue = identifiers.reduce(0) { $0 | 1 << UInt64($1.rawValue) }
-    }
-
     /// Whether the set has that identifier; all 27 are below 64.
     @inline(__always)
     func contains(_ identifier: UInt8) -> Bool {
@@ -49,7 +41,6 @@ struct PropertySet: OptionSet, Sendable {
 
     // The sets are literals, so that reading a PUBLISH never needs the lazy initialization check of a stored static.
 
-    static var none: PropertySet { PropertySet(rawValue: 0) }
     static var publish: PropertySet { PropertySet(rawValue: 0x48_0000_0B0E) }
     static var connect: PropertySet { PropertySet(rawValue: 0xC6_02E2_0000) }
     static var will: PropertySet { PropertySet(rawValue: 0x40_0100_030E) }

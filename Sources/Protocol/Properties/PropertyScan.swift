@@ -32,10 +32,6 @@ struct PropertyScan {
         }
     }
 
-    func has(_ identifier: PropertyIdentifier) -> Bool {
-        self.seen & (1 << UInt64(identifier.rawValue)) != 0
-    }
-
     private mutating func scanOne(
         _ cursor: inout Cursor,
         _ bytes: RawSpan,

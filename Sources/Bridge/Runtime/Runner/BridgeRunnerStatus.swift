@@ -10,6 +10,4 @@ package struct BridgeRunnerStatus: Hashable, Sendable {
     package var error: String?
     /// Since when no attempt has reached the remote broker; nil if the latest attempts did.
     package var networkFailingSince: NIODeadline?
-
-    package init() {}
 }

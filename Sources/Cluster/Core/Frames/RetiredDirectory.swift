@@ -4,9 +4,4 @@ package struct RetiredDirectory: Codable, Hashable, Sendable {
     /// The boot epoch of the last process that used the directory. If that process is still running, it was only
     /// partitioned and its data is current.
     package var epoch: UInt64
-
-    package init(id: UInt64, epoch: UInt64) {
-        self.id = id
-        self.epoch = epoch
-    }
 }

@@ -13,8 +13,6 @@ package struct LinkTotals: Hashable, Sendable {
     package var sums = LinkStatistics()
     package var failures = LinkFailures()
 
-    package init() {}
-
     /// Messages that peers did not get, apart from QoS 0 messages that were shed.
     package var undeliverable: UInt64 { self.sums.sender.lost + self.sums.sender.oversized }
 

@@ -27,10 +27,7 @@ final class LocalFeed: Sendable {
         var isEnded = false
         var readers: [CheckedContinuation<Void, Never>] = []
 
-        mutating func takeReaders() -> [CheckedContinuation<Void, Never>] {
-            defer { self.readers = [] }
-            return self.readers
-        }
+        mutating func takeReaders() -> [CheckedContinuation<Void, Never>] { exchange(&self.readers, with: []) }
     }
 
     let buffer: FeedBuffer

@@ -62,9 +62,6 @@ final class LocalInbox: Sendable {
 
     private let state = Mutex(State())
 
-    /// Whether the broker has been stopped, or is being stopped.
-    var isClosed: Bool { self.state.withLock { $0.isClosed } }
-
     /// The number of calls that are waiting for space.
     var waitingCount: Int { self.state.withLock { $0.waiting.count } }
 

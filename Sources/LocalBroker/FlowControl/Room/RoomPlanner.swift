@@ -7,8 +7,6 @@ package struct RoomDemand: Codable, Equatable, Sendable {
     /// How long the client that lacks those bytes has been offline itself, in milliseconds.
     var absence: UInt64 = 0
 
-    package init() {}
-
     package var isEmpty: Bool { self.sessions == 0 && self.bytes == 0 }
 }
 
@@ -20,8 +18,6 @@ package struct RoomSupply: Codable, Equatable, Sendable {
     var longestAbsenceWithMessages: UInt64 = 0
     /// The size of their queues.
     var bytes: Int = 0
-
-    package init() {}
 
     mutating func add(absence: UInt64, bytes: Int) {
         self.sessions += 1

@@ -24,8 +24,6 @@ struct FilterList: Sendable, Equatable {
     private var ends: [Int] = []
     private var isIndexed: Bool = false
 
-    var isEmpty: Bool { self.ends.isEmpty }
-
     init() {}
 
     /// Creates an indexed list.

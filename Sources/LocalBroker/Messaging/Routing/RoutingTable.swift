@@ -63,11 +63,6 @@ package final class RoutingTable: @unchecked Sendable {
         var isCurrent: @Sendable () -> Bool
         /// Must arrange for `poll()` to be called on the reader's thread.
         var wake: @Sendable (RoutingTable) -> Void
-
-        package init(isCurrent: @escaping @Sendable () -> Bool, wake: @escaping @Sendable (RoutingTable) -> Void) {
-            self.isCurrent = isCurrent
-            self.wake = wake
-        }
     }
 
     /// Creates a single-copy table, which only one thread may read.

@@ -9,8 +9,6 @@ package struct ClientTraffic: Sendable, Equatable {
     package var sentBytes = 0.0
     /// The messages dropped for the client since it connected.
     package var droppedMessages: UInt64 = 0
-
-    package init() {}
 }
 
 /// Counts a connection's traffic. Rates are computed only on request.

@@ -32,8 +32,6 @@ package struct TrustedProxies: Sendable {
         }
     }
 
-    var isEmpty: Bool { self.ranges.isEmpty }
-
     /// Finds the client of a request. Returns nil if `peer` is not a trusted proxy, and so is the client itself.
     ///
     /// - Parameter fields: the values of the request's `X-Forwarded-For` headers, in order.

@@ -99,6 +99,4 @@ package struct BridgesRequest: ControlRequest {
             self.items = items
         }
     }
-
-    package init() {}
 }

@@ -46,8 +46,6 @@ package struct HostWarningsRequest: ControlRequest {
         }
     }
 
-    package init() {}
-
     /// The warnings of this node and its peers; nil if there are none.
     package static func warnings(of node: StatusCollector, hasVirtualAddress: Bool) async -> [String]? {
         let own = Response(of: node.identity, hasVirtualAddress: hasVirtualAddress)

@@ -16,11 +16,6 @@ package struct ClientRequest: ControlRequest {
         package var client: ClientsRequest.Item?
         /// Nil if `client` is nil.
         package var details: Details?
-
-        package init(client: ClientsRequest.Item?, details: Details? = nil) {
-            self.client = client
-            self.details = details
-        }
     }
 
     /// Details that are reported for a single client, but not in lists.

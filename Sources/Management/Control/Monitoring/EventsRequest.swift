@@ -17,13 +17,6 @@ package struct EventsRequest: ControlRequest {
         package var kind: String
         package var client: String?
         package var text: String
-
-        package init(time: String, kind: String, client: String? = nil, text: String) {
-            self.time = time
-            self.kind = kind
-            self.client = client
-            self.text = text
-        }
     }
 
     /// A recorded event. Its text is formatted on request, because most events are never read.

@@ -56,10 +56,7 @@ struct ChangeOverlay: Sendable {
         }
     }
 
-    mutating func takeDeletedRecords() -> [StorageKey] {
-        defer { self.deletedRecords = [] }
-        return self.deletedRecords
-    }
+    mutating func takeDeletedRecords() -> [StorageKey] { exchange(&self.deletedRecords, with: []) }
 
     /// The batches that bring the tables up to date, in order.
     var batches: [[StorageChange]] {

@@ -125,10 +125,4 @@ package struct RetainedPart: Sendable {
     package var count: Int
     package var records: ByteBuffer
     package var isLast: Bool
-
-    package init(count: Int, records: ByteBuffer, isLast: Bool) {
-        self.count = count
-        self.records = records
-        self.isLast = isLast
-    }
 }
