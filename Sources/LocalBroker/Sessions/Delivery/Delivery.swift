@@ -54,7 +54,7 @@ final class Delivery {
     let sessions: SessionTable
 
     /// The peers' outlets; only on the link loop's shard.
-    var outlets: [PeerOutlet?] = []
+    @exclusivity(unchecked) var outlets: [PeerOutlet?] = []
 
     // The current message.
 
