@@ -143,14 +143,14 @@ struct BridgeQueue {
         if isModified { delivery.storedMessage = 0 }
         self.bridge.isQueuingUnacknowledged = message.qos == .atMostOnce && qos == .atLeastOnce && !isReplayed
         if !self.bridge.isQueuingUnacknowledged { self.bridge.firstUnacknowledged = .max }
-        delivery.enqueue(queued, for: self.session, qos: qos, retain: retain, subscriptionIdentifier: 0, &context)
+        delivery.enqueue(queued, for: self.session, SendOptions(qos: qos, retain: retain), &context)
         self.bridge.isQueuingUnacknowledged = false
         if isModified { delivery.storedMessage = 0 }
     }
 
     private func sendUnqueued(_ message: MessageView, retain: Bool) {
         let sentBefore: UInt64 = self.shard.statistics.messagesSent
-        if self.isForwarding { self.session.connection?.send(message, retain: retain, subscriptionIdentifier: 0) }
+        if self.isForwarding { self.session.connection?.send(message, SendOptions(qos: .atMostOnce, retain: retain)) }
         guard retain else { return }
         if self.shard.statistics.messagesSent == sentBefore {
             MissedRetained(queue: self).add(message)

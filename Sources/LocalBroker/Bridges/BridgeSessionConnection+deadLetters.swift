@@ -97,11 +97,11 @@ extension BridgeQueue {
             self.shard.reconciler.queued.insert(message.id, in: self.session)
         }
         guard self.session.state.storedNumber != 0 else {
-            self.session.state.queue.append(message, qos: qos, retain: retain, subscriptionIdentifier: 0)
+            self.session.state.queue.append(message, SendOptions(qos: qos, retain: retain))
             return true
         }
         self.shard.delivery.beginMessage()
-        self.shard.tails.enqueue(message, for: self.session, qos, retain, 0, 0)
+        self.shard.tails.enqueue(message, for: self.session, SendOptions(qos: qos, retain: retain))
         self.shard.delivery.beginMessage()
         return true
     }

@@ -10,14 +10,7 @@ extension Shard {
         let stored: SessionLifecycle.Storage = session.lifecycle.onStoring()
         let isNew: Bool = stored == .empty
         if stored != .current { self.storeMigrated(session, isNew: isNew) }
-        var queue = session.state.queue
-        session.state.queue = SessionQueue()
-        queue.numberUnstored {
-            isNew ? self.numberArrival($0, behind: $1) : self.number($0, behind: $1)
-        } _: { entry, record in
-            self.store(entry, record: record, of: session)
-        }
-        session.state.queue = queue
+        self.numberAndStore(.waiting, of: session, isNew: isNew)
         let last = session.state.queue.lastMessage
         if last > session.state.queue.storedThrough { self.journal.sendWhenStored(session, last) }
     }
@@ -41,9 +34,12 @@ extension Shard {
         // The source has already waited for the peers. Without the confirmation, the session's messages would be
         // published again if this node failed.
         self.storeConfirmation(of: session)
-        var queue = session.state.queue
-        session.state.queue = SessionQueue()
-        queue.numberMigrated {
+        self.numberAndStore(.inFlight, of: session, isNew: isNew)
+    }
+
+    private func numberAndStore(_ part: SessionQueue.Part, of session: Session, isNew: Bool) {
+        var queue: SessionQueue = exchange(&session.state.queue, with: SessionQueue())
+        queue.numberUnstored(part) {
             isNew ? self.numberArrival($0, behind: $1) : self.number($0, behind: $1)
         } _: { entry, record in
             self.store(entry, record: record, of: session)

@@ -11,7 +11,7 @@ struct BridgeExchangeTests {
         for _ in 0..<count {
             let number = state.queue.lastMessage + 1
             withMessage(qos: qos, expiry: expiry) {
-                state.queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number)
+                state.queue.append($0, SendOptions(qos: qos), storedAs: number)
             }
         }
     }

@@ -98,11 +98,11 @@ final class ReplayProgress {
     }
 
     /// - Returns: false if the budget has no room for the message.
-    func hold(_ message: MessageView, qos: QoS, retain: Bool, identifier: UInt32, mustStore: Bool) -> Bool {
+    func hold(_ message: MessageView, _ options: SendOptions, mustStore: Bool) -> Bool {
         let memory = self.heldMemory ?? ReplayBudget.Reservation(of: self.replay.budget)
         guard memory.grow(by: MessageRecord.size(of: message) + SessionQueue.entryBytes) else { return false }
         self.heldMemory = memory
-        self.held.append(message, qos: qos, retain: retain, subscriptionIdentifier: identifier)
+        self.held.append(message, options)
         self.holdsMessagesToStore = self.holdsMessagesToStore || mustStore
         return true
     }

@@ -30,9 +30,15 @@ struct ReplayReceiver {
         }
     }
 
-    /// Calls `body` with the first identifier, and with the message, whose properties then have the others.
-    func withIdentifiers(_ message: MessageView, _ body: (MessageView, UInt32) -> Void) {
-        guard self.identifiers.count > 1 else { return body(message, self.identifiers.first ?? 0) }
+    /// Calls `body` with options that have the first identifier, and with the message, whose properties then have the
+    /// others.
+    func withIdentifiers(_ message: MessageView, _ body: (MessageView, SendOptions) -> Void) {
+        let options = SendOptions(
+            qos: self.qos,
+            retain: self.retain,
+            subscriptionIdentifier: self.identifiers.first ?? 0
+        )
+        guard self.identifiers.count > 1 else { return body(message, options) }
         var properties = ByteBuffer()
         for identifier in self.identifiers.dropFirst() {
             PublishHeader.append(subscriptionIdentifier: identifier, to: &properties)
@@ -41,7 +47,7 @@ struct ReplayReceiver {
         properties.withUnsafeReadableBytes { bytes in
             var copy = message
             copy.properties = bytes
-            body(copy, self.identifiers[0])
+            body(copy, options)
         }
     }
 }

@@ -112,21 +112,12 @@ extension ReplayShell {
         let payload: SharedPayload? = copy.map { .equal(to: $0.bytes) }
         defer { withExtendedLifetime((copy, payload)) {} }
         if let payload { message.setBody(payload) }
-        receiver.withIdentifiers(message) { message, identifier in
+        receiver.withIdentifiers(message) { message, options in
             guard receiver.qos != .atMostOnce || session.state.queue.hasUnsent || !isPaced else {
-                return self.connection.paced {
-                    self.connection.send(message, retain: receiver.retain, subscriptionIdentifier: identifier)
-                }
+                return self.connection.paced { self.connection.send(message, options) }
             }
             var context = PublishContext()
-            self.connection.delivery.enqueue(
-                message,
-                for: session,
-                qos: receiver.qos,
-                retain: receiver.retain,
-                subscriptionIdentifier: identifier,
-                &context
-            )
+            self.connection.delivery.enqueue(message, for: session, options, &context)
             self.connection.retained.closeGateBehindQueue(of: session)
         }
     }

@@ -7,13 +7,8 @@ extension ReplayShell {
     ///
     /// - Returns: false if the caller must deliver the message.
     @inline(never)
-    func intercept(
-        _ message: MessageView,
-        _ receiver: CrossShardBuffer.Receiver,
-        retain: Bool,
-        _ session: Session
-    ) -> Bool {
-        guard receiver.share == 0 else { return false }
+    func intercept(_ message: MessageView, _ options: SendOptions, _ session: Session) -> Bool {
+        guard options.share == 0 else { return false }
         let now = self.shard.nowMilliseconds
         guard self.progress.checksMessages(now: now) else {
             if message.id.isPresent {
@@ -22,13 +17,12 @@ extension ReplayShell {
             return false
         }
         let matches = self.progress.matches(message.topic)
-        let (qos, identifier) = (receiver.qos, receiver.subscriptionIdentifier)
-        if self.holdForReplay(message, qos, retain, identifier, matches, session) { return true }
-        guard matches.contains(where: { $0.hasReplayed(message, at: qos) }) else {
+        if self.holdForReplay(message, options, matches, session) { return true }
+        guard matches.contains(where: { $0.hasReplayed(message, at: options.qos) }) else {
             self.progress.onDelivered(message.id, now: now)
             return false
         }
-        self.deliverUnreplayed(message, qos, retain, identifier, matches, session)
+        self.deliverUnreplayed(message, options, matches, session)
         return true
     }
 
@@ -38,11 +32,10 @@ extension ReplayShell {
         self.progress.takeHeld().forEachWaiting { entry, record in
             // The client's permissions may have changed meanwhile.
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
-            let (qos, retain, identifier) = (entry.qos, entry.retain, entry.subscriptionIdentifier)
             let matches = self.progress.matches(message.topic)
-            if self.holdForReplay(message, qos, retain, identifier, matches, session) { return }
+            if self.holdForReplay(message, entry.options, matches, session) { return }
             self.progress.onDelivered(message.id, now: self.shard.nowMilliseconds)
-            self.deliverUnreplayed(message, qos, retain, identifier, matches, session)
+            self.deliverUnreplayed(message, entry.options, matches, session)
         }
     }
 
@@ -54,15 +47,13 @@ extension ReplayShell {
     /// - Returns: false if the message must be delivered now. The messages that precede it have then been delivered.
     private func holdForReplay(
         _ message: MessageView,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ identifier: UInt32,
+        _ options: SendOptions,
         _ matches: [ReplaySubscriptions.Match],
         _ session: Session
     ) -> Bool {
         guard self.progress.isActive || !self.progress.held.isEmpty else { return false }
-        let pending = matches.filter { $0.isReplayed && $0.round.isPending && $0.round.covers(qos) }
-        let mustStore = self.mustStore(qos, for: session)
+        let pending = matches.filter { $0.isReplayed && $0.round.isPending && $0.round.covers(options.qos) }
+        let mustStore = self.mustStore(options.qos, for: session)
         // A subscription is owed no message before its SUBACK, so until then even one that must be stored can wait.
         let mayWait = !mustStore || !matches.isEmpty && matches.allSatisfy { $0.round.isPending && !$0.round.isResumed }
         if mayWait {
@@ -71,7 +62,7 @@ extension ReplayShell {
             }
             if self.progress.held.waitingCount < self.shard.configuration.maximumQueuedMessages / 4,
                 self.progress.held.byteCount < self.shard.limits.queuedBytesMax / 4,
-                self.progress.hold(message, qos: qos, retain: retain, identifier: identifier, mustStore: mustStore)
+                self.progress.hold(message, options, mustStore: mustStore)
             {
                 return true
             }
@@ -91,16 +82,14 @@ extension ReplayShell {
     /// Delivers a live message to the subscriptions that did not get it from a replay.
     private func deliverUnreplayed(
         _ message: MessageView,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ identifier: UInt32,
+        _ options: SendOptions,
         _ matches: [ReplaySubscriptions.Match],
         _ session: Session
     ) {
-        var (message, copy) = (message, ReplayReceiver(qos: qos, retain: retain))
-        copy.takeIdentifiers(first: identifier, from: &message)
-        if matches.contains(where: { $0.hasReplayed(message, at: qos) }) {
-            let remaining = matches.filter { $0.isReplayed && !$0.hasReplayed(message, at: qos) }
+        var (message, copy) = (message, ReplayReceiver(qos: options.qos, retain: options.retain))
+        copy.takeIdentifiers(first: options.subscriptionIdentifier, from: &message)
+        if matches.contains(where: { $0.hasReplayed(message, at: options.qos) }) {
+            let remaining = matches.filter { $0.isReplayed && !$0.hasReplayed(message, at: options.qos) }
                 .map(\.subscription.identifier)
             copy.identifiers.removeAll { !remaining.contains($0) }
             guard !copy.identifiers.isEmpty || remaining.contains(0) else { return }
@@ -110,43 +99,17 @@ extension ReplayShell {
         // This call may interrupt a publish, whose other receivers must not get the encodings cached for this copy.
         self.connection.delivery.beginMessage()
         defer { self.connection.delivery.beginMessage() }
-        copy.withIdentifiers(message) { self.deliverLive($0, qos, retain, $1, session) }
+        copy.withIdentifiers(message) { self.deliverLive($0, $1, session) }
     }
 
     /// Continues the delivery that `intercept` has interrupted.
-    private func deliverLive(
-        _ message: MessageView,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ identifier: UInt32,
-        _ session: Session
-    ) {
+    private func deliverLive(_ message: MessageView, _ options: SendOptions, _ session: Session) {
         var context = PublishContext()
-        let receiver = CrossShardBuffer.Receiver(
-            slot: session.slot,
-            kind: .session,
-            qos: qos,
-            retainAsPublished: retain,
-            subscriptionIdentifier: identifier
-        )
-        if self.mustStore(qos, for: session) {
+        if self.mustStore(options.qos, for: session) {
             self.connection.retained.queueRetained(before: message, for: session)
-        } else if self.connection.retained.hold(message, receiver, retain: retain, session, &context) {
+        } else if self.connection.retained.hold(message, options, session, &context) {
             return
         }
-        if qos == .atMostOnce {
-            if self.connection.wills.hold(message, retain: retain, identifier: identifier, session) { return }
-            guard self.connection.delivery.queuesAtMostOnce(session) else {
-                return self.connection.send(message, retain: retain, subscriptionIdentifier: identifier)
-            }
-        }
-        self.connection.delivery.enqueue(
-            message,
-            for: session,
-            qos: qos,
-            retain: retain,
-            subscriptionIdentifier: identifier,
-            &context
-        )
+        self.connection.wills.deliver(message, options, session, &context)
     }
 }

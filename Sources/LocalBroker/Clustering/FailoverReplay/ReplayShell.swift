@@ -98,7 +98,7 @@ struct ReplayShell {
             guard let message = MessageRecord.read(record),
                 !self.progress.matches(message.topic).contains(where: { $0.hasReplayed(message, at: entry.qos) })
             else { return }
-            unsent.append(message, qos: entry.qos, retain: entry.retain, subscriptionIdentifier: 0)
+            unsent.append(message, SendOptions(qos: entry.qos, retain: entry.retain))
         }
         return unsent
     }

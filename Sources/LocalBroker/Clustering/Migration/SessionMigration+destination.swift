@@ -152,26 +152,15 @@ extension SessionMigration {
             if self.shard.wills.drops(message.id) { return }
             self.shard.delivery.publishSerial &+= 1
             self.shard.delivery.beginMessage()
+            var options: SendOptions = entry.options
+            options.share = 0
             if let cutover = session.cutover, cutover.side == .departing, cutover.isCaptured {
-                cutover.residual.append(
-                    message,
-                    qos: entry.qos,
-                    retain: entry.retain,
-                    subscriptionIdentifier: entry.subscriptionIdentifier,
-                    share: 0
-                )
+                cutover.residual.append(message, options)
                 if let added = cutover.residual.last { self.storeOutsideQueue(message, added, session, cutover) }
                 return
             }
             let cutover: MigrationCutover? = session.cutover.take()
-            self.shard.delivery.enqueue(
-                message,
-                for: session,
-                qos: entry.qos,
-                retain: entry.retain,
-                subscriptionIdentifier: entry.subscriptionIdentifier,
-                &context
-            )
+            self.shard.delivery.enqueue(message, for: session, options, &context)
             session.cutover = cutover
         }
         // A session that was found by its client ID may be waiting for pages. Let the journal resume its writes, so

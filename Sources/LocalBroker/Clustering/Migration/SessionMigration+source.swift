@@ -95,15 +95,13 @@ extension SessionMigration {
         _ message: MessageView,
         to cutover: MigrationCutover,
         _ session: Session,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ subscriptionIdentifier: UInt32,
-        _ share: UInt16,
+        _ options: SendOptions,
         _ context: PublishContext
     ) {
         guard cutover.side == .departing else { return }
-        let isResidual: Bool = cutover.isOfLaggingPeer(context.node, fanOut: context.fanOut, isShared: share != 0)
-        guard isResidual || share != 0 || !cutover.hasLeft else { return }
+        let isShared: Bool = options.share != 0
+        let isResidual: Bool = cutover.isOfLaggingPeer(context.node, fanOut: context.fanOut, isShared: isShared)
+        guard isResidual || isShared || !cutover.hasLeft else { return }
         let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
         guard session.isBridge || cutover.heldCount < self.shard.configuration.maximumQueuedMessages,
             cutover.heldBytes + message.payload.count < bytesMax
@@ -111,18 +109,12 @@ extension SessionMigration {
             // There is no room for a copy, so the session will lack this message if the migration is rolled back. Only
             // residual and shared messages count as dropped, because the destination receives the others directly.
             session.lacksEarlier(self.shard.shared)
-            guard isResidual || share != 0 else { return }
+            guard isResidual || isShared else { return }
             self.shard.statistics.droppedQueueFull += 1
             return self.shard.drops.noteDropped(of: session, .queueFull)
         }
         let queue = isResidual ? \MigrationCutover.residual : \MigrationCutover.copies
-        cutover[keyPath: queue].append(
-            message,
-            qos: qos,
-            retain: retain,
-            subscriptionIdentifier: subscriptionIdentifier,
-            share: share
-        )
+        cutover[keyPath: queue].append(message, options)
         if let entry = cutover[keyPath: queue].last { self.storeOutsideQueue(message, entry, session, cutover) }
     }
 

@@ -16,24 +16,16 @@ extension SessionQueue {
     @inline(__always)
     mutating func appendSent(
         _ message: MessageView,
-        _ header: PublishHeader,
-        share: UInt16,
+        _ options: SendOptions,
         storedAs number: UInt64,
         keepsRecord: Bool
     ) -> UInt16 {
         let offset = self.records.end
-        let length = keepsRecord ? self.appendRecord(of: message, qos: header.qos) : MessageRecord.size(of: message)
-        var entry = Entry(
-            offset: offset,
-            length: UInt32(length),
-            packetID: self.nextPacketID(),
-            qos: header.qos,
-            state: header.qos == .atLeastOnce ? .awaitingAck : .awaitingReceived,
-            retain: header.retain,
-            hasRecord: keepsRecord,
-            share: share,
-            subscriptionIdentifier: header.subscriptionIdentifier
-        )
+        let length = keepsRecord ? self.appendRecord(of: message, qos: options.qos) : MessageRecord.size(of: message)
+        var entry = Entry(offset: offset, length: length, options)
+        entry.packetID = self.nextPacketID()
+        entry.state = options.qos == .atLeastOnce ? .awaitingAck : .awaitingReceived
+        entry.hasRecord = keepsRecord
         if number != 0 { self.setNumber(number, of: &entry) }
         self.entries.append(entry)
         self.heldBytes += length

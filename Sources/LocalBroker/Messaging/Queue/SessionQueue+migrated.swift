@@ -75,20 +75,4 @@ extension SessionQueue {
             self.entries[index].share = 0
         }
     }
-
-    /// Assigns storage numbers to the messages in flight that came from another node. They keep their packet
-    /// identifiers. Later messages must not have numbers yet.
-    mutating func numberMigrated(
-        _ next: (_ record: RecordView, _ last: UInt64) -> UInt64,
-        _ body: (Entry, RecordView) -> Void
-    ) {
-        for offset in 0..<self.inFlight where self.entry(offset).state != .done && self.entry(offset).message == 0 {
-            var entry = self.entry(offset)
-            var number: UInt64 = 0
-            self.withRecord(of: entry) { number = next($0, self.lastMessage) }
-            self.setNumber(number, of: &entry)
-            self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)] = entry
-            self.withRecord(of: entry) { body(entry, $0) }
-        }
-    }
 }

@@ -40,13 +40,18 @@ extension SessionQueue {
         self.storedThrough = .max
     }
 
-    /// Assigns numbers to the waiting messages that arrived before the session was stored. They must come after all
-    /// messages that already have numbers.
+    enum Part { case inFlight, waiting }
+
+    /// Assigns numbers to the messages that arrived before the session was stored. Those in flight came from another
+    /// node, and keep their packet identifiers. Later messages must not have numbers yet.
     mutating func numberUnstored(
+        _ part: Part,
         _ next: (_ record: RecordView, _ last: UInt64) -> UInt64,
         _ body: (Entry, RecordView) -> Void
     ) {
-        for offset in (self.inFlight + self.dropped)..<self.entries.count where self.entry(offset).message == 0 {
+        let offsets: Range<Int> =
+            part == .waiting ? self.inFlight + self.dropped..<self.entries.count : 0..<self.inFlight
+        for offset in offsets where self.entry(offset).state != .done && self.entry(offset).message == 0 {
             var entry = self.entry(offset)
             var number: UInt64 = 0
             self.withRecord(of: entry) { number = next($0, self.lastMessage) }

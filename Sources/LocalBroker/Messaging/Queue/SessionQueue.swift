@@ -59,6 +59,10 @@ struct SessionQueue: Sendable {
         var subscriptionIdentifier: UInt32
         /// The number under which the message is stored; 0 if it is not.
         var message: UInt64 = 0
+
+        var options: SendOptions {
+            SendOptions(qos: qos, retain: retain, subscriptionIdentifier: subscriptionIdentifier, share: share)
+        }
     }
 
     /// A change to a stored message's delivery.
@@ -137,26 +141,16 @@ struct SessionQueue: Sendable {
     /// Appends a message.
     mutating func append(
         _ message: MessageView,
-        qos: QoS,
-        retain: Bool,
-        subscriptionIdentifier: UInt32,
-        share: UInt16 = 0,
+        _ options: SendOptions,
         storedAs number: UInt64 = 0,
         keepsOrigin: Bool = false
     ) {
         let offset: UInt64 = self.records.end
-        let length = self.appendRecord(of: message, qos: qos, keepsOrigin: keepsOrigin)
+        let length = self.appendRecord(of: message, qos: options.qos, keepsOrigin: keepsOrigin)
         self.heldBytes += length
-        var entry = Entry(
-            offset: offset,
-            length: UInt32(length),
-            qos: qos,
-            retain: retain,
-            share: share,
-            subscriptionIdentifier: subscriptionIdentifier
-        )
+        var entry = Entry(offset: offset, length: length, options)
         if number != 0 { self.setNumber(number, of: &entry) }
-        if qos == .atMostOnce { self.atMostOnce += 1 }
+        if options.qos == .atMostOnce { self.atMostOnce += 1 }
         self.noteExpiry(message.expiry)
         self.entries.append(entry)
     }
@@ -360,13 +354,7 @@ struct SessionQueue: Sendable {
             guard let message = MessageRecord.read(record), failedPrimary?.hasReplicated(message) != true else {
                 return
             }
-            rest.append(
-                message,
-                qos: entry.qos,
-                retain: entry.retain,
-                subscriptionIdentifier: entry.subscriptionIdentifier,
-                share: entry.share
-            )
+            rest.append(message, entry.options)
         }
         return rest
     }
@@ -508,5 +496,13 @@ struct SessionQueue: Sendable {
             return self.records.removeAll(keepingCapacityUpTo: 16 * 1024)
         }
         self.records.remove(before: first.offset)
+    }
+}
+
+extension SessionQueue.Entry {
+    @inline(__always)
+    init(offset: UInt64 = 0, length: Int, _ options: SendOptions) {
+        (self.offset, self.length, self.qos, self.retain) = (offset, UInt32(length), options.qos, options.retain)
+        (self.share, self.subscriptionIdentifier) = (options.share, options.subscriptionIdentifier)
     }
 }

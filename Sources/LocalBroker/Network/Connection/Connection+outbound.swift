@@ -16,20 +16,20 @@ extension Connection {
     }
 
     /// Sends a QoS 0 message, or drops it if the client does not keep up.
-    func send(_ message: MessageView, retain: Bool, subscriptionIdentifier: UInt32) {
+    func send(_ message: MessageView, _ options: SendOptions) {
         let expiry = message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
         if expiry == 0 {
             self.shard.statistics.droppedExpired += 1
             self.noteDropped(.expired)
             return
         }
-        self.replay?.noteSending(message.id, retain: retain)
+        self.replay?.noteSending(message.id, retain: options.retain)
         let header = PublishHeader(
             version: self.version,
             qos: .atMostOnce,
-            retain: retain,
+            retain: options.retain,
             messageExpiryInterval: expiry,
-            subscriptionIdentifier: subscriptionIdentifier
+            subscriptionIdentifier: options.subscriptionIdentifier
         )
         guard !self.topics.changesOutgoing, case let size = header.encodedLength(of: message),
             size <= self.maximumPacketSize
@@ -122,21 +122,16 @@ extension Connection {
     func sendAtOnce(
         _ message: MessageView,
         _ header: PublishHeader,
-        share: UInt16,
+        _ options: SendOptions,
         storedAs number: UInt64,
         of session: Session
     ) {
         var header = header
         // A session that ends with its connection never sends a message again.
-        let isNeededLater =
-            session.state.expirySeconds > 0 || number != 0 || share != 0 || self.shard.events.wants(.acknowledged)
-        header.packetID = session.state.queue.appendSent(
-            message,
-            header,
-            share: share,
-            storedAs: number,
-            keepsRecord: isNeededLater
-        )
+        let isNeeded: Bool =
+            session.state.expirySeconds > 0 || number != 0 || options.share != 0
+            || self.shard.events.wants(.acknowledged)
+        header.packetID = session.state.queue.appendSent(message, options, storedAs: number, keepsRecord: isNeeded)
         if session.followsReplay { self.replay?.noteSending(message.id, retain: header.retain) }
         self.countSent(message.payload.count)
         self.paced { self.append(message, header) }

@@ -139,24 +139,18 @@ extension SessionQueue {
     /// - Returns: false if the message cannot be in flight at this place in the queue.
     fileprivate mutating func add(_ delivery: ImportedSession.Delivery, _ message: MessageView) -> Bool {
         let identifier: UInt32 = delivery.subscriptionIdentifier
+        let options = SendOptions(qos: message.qos, retain: message.retain, subscriptionIdentifier: identifier)
         guard delivery.state != .queued else {
-            self.append(message, qos: message.qos, retain: message.retain, subscriptionIdentifier: identifier)
+            self.append(message, options)
             return true
         }
         guard self.find(delivery.packetID) == nil else { return false }
         var record = ByteBuffer()
         MessageRecord.append(message, qos: message.qos, to: &record)
         let sent: State = message.qos == .atLeastOnce ? .awaitingAck : .awaitingReceived
-        let entry = Entry(
-            offset: 0,
-            length: UInt32(record.readableBytes),
-            packetID: delivery.packetID,
-            qos: message.qos,
-            state: delivery.state == .received ? .awaitingComplete : sent,
-            retain: message.retain,
-            share: 0,
-            subscriptionIdentifier: identifier
-        )
+        var entry = Entry(length: record.readableBytes, options)
+        entry.packetID = delivery.packetID
+        entry.state = delivery.state == .received ? .awaitingComplete : sent
         self.lastPacketID = delivery.packetID
         // The other broker's identifiers need not be consecutive.
         self.hasGaps = true

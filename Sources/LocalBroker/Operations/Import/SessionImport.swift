@@ -66,8 +66,9 @@ struct SessionImport {
             guard entry.qos != .atMostOnce, entry.state != .awaitingComplete,
                 let message: MessageView = MessageRecord.read(record), !message.id.isImported
             else { return }
-            let identifier: UInt32 = entry.subscriptionIdentifier
-            kept.append(message, qos: entry.qos, retain: entry.retain, subscriptionIdentifier: identifier)
+            var options: SendOptions = entry.options
+            options.share = 0
+            kept.append(message, options)
         }
         session.delayedWill = nil
         session.timers.publishWill(at: .distantFuture)

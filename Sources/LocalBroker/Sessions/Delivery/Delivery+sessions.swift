@@ -59,35 +59,30 @@ extension Delivery {
             if message.id.isPresumed { MissedRetained(queue: queue).addPresumedWill(message) }
             return queue.deliver(message, subscribed: receiver.qos, retain: retain, &context)
         }
+        let identifier = receiver.subscriptionIdentifier
+        let options = SendOptions(
+            qos: receiver.qos,
+            retain: retain,
+            subscriptionIdentifier: identifier,
+            share: receiver.share
+        )
         if session.followsReplay {
             if message.id.stream == session.lastDelivered.stream, message.id.sequence > session.lastDelivered.sequence {
                 session.lastDelivered.sequence = message.id.sequence
-            } else if session.connection?.replay?.intercept(message, receiver, retain: retain, session) == true {
+            } else if session.connection?.replay?.intercept(message, options, session) == true {
                 return
             }
         }
-        if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain, &context) {
-            return
-        }
+        if session.mayBeReplaying, self.putBehindRetained(message, for: session, options, &context) { return }
         guard receiver.qos == .atMostOnce, !self.queuesAtMostOnce(session) else {
-            if receiver.share != 0 { return self.enqueueJob(message, for: session, receiver, retain: retain, &context) }
-            self.enqueue(
-                message,
-                for: session,
-                qos: receiver.qos,
-                retain: retain,
-                subscriptionIdentifier: receiver.subscriptionIdentifier,
-                share: receiver.share,
-                &context
-            )
-            return
+            if receiver.share != 0 { return self.enqueueJob(message, for: session, options, &context) }
+            return self.enqueue(message, for: session, options, &context)
         }
         guard let connection = session.connection, session.phase == .present else {
             if let feed = session.feed { self.feed(message, to: feed, &context) }
             return
         }
         if message.id.isReconciled, receiver.share == 0, !self.shard.admitDowngraded(message, for: session) { return }
-        let identifier = receiver.subscriptionIdentifier
         if isShared, !retain, identifier == 0, message.expiry == 0, !connection.topics.changesOutgoing,
             message.bodyCount < SharedPayload.bytesMin
         {
@@ -96,7 +91,7 @@ extension Delivery {
                 connection.send(encoded: $0, of: message)
             }
         } else {
-            connection.send(message, retain: retain, subscriptionIdentifier: identifier)
+            connection.send(message, options)
         }
         let bytesMax: Int = self.shard.limits.queuedBytesMax
         if connection.progress.update(unsentBytes: connection.backlog, limit: bytesMax, now: self.shard.now) {
@@ -111,22 +106,20 @@ extension Delivery {
     private func putBehindRetained(
         _ message: MessageView,
         for session: Session,
-        _ receiver: CrossShardBuffer.Receiver,
-        retain: Bool,
+        _ options: SendOptions,
         _ context: inout PublishContext
     ) -> Bool {
         guard let connection = session.connection, session.phase == .present else {
-            if receiver.qos != .atMostOnce || self.queuesAtMostOnce(session) { self.shard.queueRetained(for: session) }
+            if options.qos != .atMostOnce || self.queuesAtMostOnce(session) { self.shard.queueRetained(for: session) }
             if session.phase == .present, session.state.retained.isEmpty { session.mayBeReplaying = false }
             return false
         }
         // A shared subscription has no retained messages, and only the queue can pass a message on to another member.
-        guard receiver.share == 0 else { return false }
+        guard options.share == 0 else { return false }
         let isPersistent: Bool = session.state.expirySeconds > 0 || session.state.storedNumber != 0
-        guard isPersistent, receiver.qos != .atMostOnce else {
-            if connection.retained.hold(message, receiver, retain: retain, session, &context) { return true }
-            return receiver.qos == .atMostOnce
-                && connection.wills.hold(message, retain: retain, identifier: receiver.subscriptionIdentifier, session)
+        guard isPersistent, options.qos != .atMostOnce else {
+            if connection.retained.hold(message, options, session, &context) { return true }
+            return options.qos == .atMostOnce && connection.wills.hold(message, options, session)
         }
         connection.retained.queueRetained(before: message, for: session)
         return false
@@ -143,38 +136,21 @@ extension Delivery {
     }
 
     /// Appends a message to the session's queue, and sends as much as the client's receive window allows.
-    func enqueue(
-        _ message: MessageView,
-        for session: Session,
-        qos: QoS,
-        retain: Bool,
-        subscriptionIdentifier: UInt32,
-        share: UInt16 = 0,
-        _ context: inout PublishContext
-    ) {
+    func enqueue(_ message: MessageView, for session: Session, _ options: SendOptions, _ context: inout PublishContext)
+    {
         if let cutover = session.cutover,
-            !cutover.takes(from: context.node, fanOut: context.fanOut, isShared: share != 0)
+            !cutover.takes(from: context.node, fanOut: context.fanOut, isShared: options.share != 0)
         {
-            self.shard.migration.leave(
-                message,
-                to: cutover,
-                session,
-                qos,
-                retain,
-                subscriptionIdentifier,
-                share,
-                context
-            )
-            return
+            return self.shard.migration.leave(message, to: cutover, session, options, context)
         }
         // An arriving session can check whether it already has a retransmitted message only once its state is here, so
         // the queued message keeps its origin for that check.
         let keepsOrigin: Bool =
-            message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isRetransmitted
+            message.hasOnlyTime || session.phase == .arriving && options.share == 0 && message.isRetransmitted
         let time: UInt64 =
             message.sharedPayload.flatMap { self.shard.recentRecords.time(of: $0) } ?? self.shard.wallMilliseconds
         PublicationTime.with(keepsOrigin ? nil : time, asOriginOf: message) {
-            self.append($0, to: session, qos, retain, subscriptionIdentifier, share, &context)
+            self.append($0, to: session, options, &context)
         }
     }
 
@@ -182,12 +158,10 @@ extension Delivery {
     private func append(
         _ message: MessageView,
         to session: Session,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ subscriptionIdentifier: UInt32,
-        _ share: UInt16,
+        _ options: SendOptions,
         _ context: inout PublishContext
     ) {
+        let (qos, share) = (options.qos, options.share)
         if message.id.isWill, self.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             // Both a primary and its replica may publish the will, so even a clean session needs a ledger.
             self.shard.reconciler.histories.startLedger(of: session)
@@ -215,19 +189,12 @@ extension Delivery {
             self.shard.reconciler.queued.insert(message.id, in: session)
         }
         if session.state.storedNumber != 0, self.shard.tails.continuesInTail(session, size: message.bodyCount) {
-            self.shard.tails.enqueue(message, for: session, qos, retain, subscriptionIdentifier, share)
-        } else if self.sendImmediately(message, to: session, qos, retain, subscriptionIdentifier, share, &context) {
+            self.shard.tails.enqueue(message, for: session, options)
+        } else if self.sendImmediately(message, to: session, options, &context) {
             return
         } else {
-            session.state.queue.append(
-                message,
-                qos: qos,
-                retain: retain,
-                subscriptionIdentifier: subscriptionIdentifier,
-                share: share,
-                storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session),
-                keepsOrigin: true
-            )
+            let number: UInt64 = session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session)
+            session.state.queue.append(message, options, storedAs: number, keepsOrigin: true)
             if session.state.storedNumber != 0 {
                 self.shard.journal.storeLastDelivery(message, of: session)
             } else if session.phase == .arriving, session.cutover == nil, self.shared.storage != nil {
@@ -261,26 +228,24 @@ extension Delivery {
     private func sendImmediately(
         _ message: MessageView,
         to session: Session,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ subscriptionIdentifier: UInt32,
-        _ share: UInt16,
+        _ options: SendOptions,
         _ context: inout PublishContext
     ) -> Bool {
         // The queue checks jobs against `CompletedJobs` and `FailingJobs`.
         guard let connection = session.connection,
-            share == 0
-                || !self.shard.checksCompletedJobs(at: qos) && !self.shared.failingJobs.isAnyDelayed(at: self.shard.now)
+            options.share == 0
+                || !self.shard.checksCompletedJobs(at: options.qos)
+                    && !self.shared.failingJobs.isAnyDelayed(at: self.shard.now)
         else { return false }
         let header = PublishHeader(
             version: connection.version,
-            qos: qos,
-            retain: retain,
-            subscriptionIdentifier: subscriptionIdentifier
+            qos: options.qos,
+            retain: options.retain,
+            subscriptionIdentifier: options.subscriptionIdentifier
         )
         guard connection.canSendAtOnce(message, header, of: session) else { return false }
         let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session)
-        connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
+        connection.sendAtOnce(message, header, options, storedAs: number, of: session)
         if number != 0 { self.shard.journal.storeLastDelivery(message, of: session) }
         if !session.isBridge { self.applyBackpressure(for: session, connection, after: message, &context) }
         return true

@@ -100,17 +100,9 @@ extension Connection {
             if let first: RetainedEntry = chunk.entries.first, !self.takes(first, of: replay, session) { return }
             let identifier: UInt32 = replay.subscriptionIdentifier
             let next = self.shard.forEachMessage(in: chunk, of: replay, for: session, pacedBy: self) { message, qos in
-                guard qos != .atMostOnce else {
-                    return self.paced { self.send(message, retain: true, subscriptionIdentifier: identifier) }
-                }
-                self.delivery.enqueue(
-                    message,
-                    for: session,
-                    qos: qos,
-                    retain: true,
-                    subscriptionIdentifier: identifier,
-                    &context
-                )
+                let options = SendOptions(qos: qos, retain: true, subscriptionIdentifier: identifier)
+                guard qos != .atMostOnce else { return self.paced { self.send(message, options) } }
+                self.delivery.enqueue(message, for: session, options, &context)
                 self.retained.closeGateBehindQueue(of: session)
             }
             self.shard.advanceReplay(of: session, to: next)

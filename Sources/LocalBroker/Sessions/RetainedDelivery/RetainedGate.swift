@@ -106,7 +106,7 @@ final class RetainedGate {
         return hasManyBytes || hasManyMessages
     }
 
-    fileprivate func hold(_ message: MessageView, qos: QoS, retain: Bool, subscriptionIdentifier: UInt32) {
+    fileprivate func hold(_ message: MessageView, _ options: SendOptions) {
         if message.retain {
             let topic: [UInt8] = [UInt8](message.topic)
             if self.firstUpdates[topic] == nil {
@@ -114,9 +114,9 @@ final class RetainedGate {
                 self.byteCount += topic.count + Self.updateBytes
             }
         }
-        self.messages.append(message, qos: qos, retain: retain, subscriptionIdentifier: subscriptionIdentifier)
+        self.messages.append(message, options)
         self.byteCount += MessageRecord.size(of: message) + SessionQueue.entryBytes
-        if qos != .atMostOnce { self.reliableCount += 1 }
+        if options.qos != .atMostOnce { self.reliableCount += 1 }
     }
 
     func takeMessages() -> SessionQueue {
@@ -234,8 +234,7 @@ struct RetainedGateShell {
     /// - Returns: false if the caller must deliver the message now.
     func hold(
         _ message: MessageView,
-        _ receiver: CrossShardBuffer.Receiver,
-        retain: Bool,
+        _ options: SendOptions,
         _ session: Session,
         _ context: inout PublishContext
     ) -> Bool {
@@ -251,7 +250,7 @@ struct RetainedGateShell {
             self.connection.whileReplaying { self.releaseMessages(of: gate, to: session) }
             return false
         }
-        gate.hold(message, qos: receiver.qos, retain: retain, subscriptionIdentifier: receiver.subscriptionIdentifier)
+        gate.hold(message, options)
         if gate.slowsPublishers(self.connection.progress, countMax: countMax, bytesMax: bytesMax, now: self.shard.now) {
             context.stall = .slowConsumer
         }
@@ -280,32 +279,8 @@ struct RetainedGateShell {
         var context = PublishContext()
         gate.takeMessages().forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), filter?.allows(message.topic) != false else { return }
-            if entry.qos == .atMostOnce,
-                self.connection.wills.hold(
-                    message,
-                    retain: entry.retain,
-                    identifier: entry.subscriptionIdentifier,
-                    session
-                )
-            {
-                return
-            }
-            if entry.qos == .atMostOnce, !self.connection.delivery.queuesAtMostOnce(session) {
-                return self.connection.send(
-                    message,
-                    retain: entry.retain,
-                    subscriptionIdentifier: entry.subscriptionIdentifier
-                )
-            }
             self.connection.delivery.beginMessage()
-            self.connection.delivery.enqueue(
-                message,
-                for: session,
-                qos: entry.qos,
-                retain: entry.retain,
-                subscriptionIdentifier: entry.subscriptionIdentifier,
-                &context
-            )
+            self.connection.wills.deliver(message, entry.options, session, &context)
         }
         self.connection.delivery.beginMessage()
     }

@@ -52,7 +52,8 @@ extension Shard {
             self.limits.retainedQueueBudget.spend(chunk.work(limit: self.retainedChunkCount) + filterWork)
             guard self.takeCredit(count: chunk.entries.count, bytes: bytes, for: session) else { break }
             self.forEachMessage(in: chunk, of: replay, for: session) { message, qos in
-                messages.append(message, qos: qos, retain: true, subscriptionIdentifier: replay.subscriptionIdentifier)
+                let options = SendOptions(qos: qos, retain: true, subscriptionIdentifier: replay.subscriptionIdentifier)
+                messages.append(message, options)
             }
             self.advanceReplay(of: session, to: chunk.next)
         }

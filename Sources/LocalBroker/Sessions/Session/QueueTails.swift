@@ -72,24 +72,10 @@ struct QueueTails {
 
     /// Stores a message for a session without keeping it in memory.
     @inline(never)
-    func enqueue(
-        _ message: MessageView,
-        for session: Session,
-        _ qos: QoS,
-        _ retain: Bool,
-        _ subscriptionIdentifier: UInt32,
-        _ share: UInt16
-    ) {
+    func enqueue(_ message: MessageView, for session: Session, _ options: SendOptions) {
         let number = self.shard.delivery.storedNumber(of: message, for: session)
         let record = self.shard.delivery.storedRecord(of: message)
-        var entry = SessionQueue.Entry(
-            offset: 0,
-            length: UInt32(record.count),
-            qos: qos,
-            retain: retain,
-            share: share,
-            subscriptionIdentifier: subscriptionIdentifier
-        )
+        var entry = SessionQueue.Entry(length: record.count, options)
         session.state.queue.appendToTail(&entry, storedAs: number, expiry: message.expiry)
         self.shard.journal.storeUndeferred(Stored.Delivery(entry, session), record: record, of: session)
     }

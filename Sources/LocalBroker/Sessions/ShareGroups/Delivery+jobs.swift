@@ -112,21 +112,12 @@ extension Delivery {
     func enqueueJob(
         _ message: MessageView,
         for session: Session,
-        _ receiver: CrossShardBuffer.Receiver,
-        retain: Bool,
+        _ options: SendOptions,
         _ context: inout PublishContext
     ) {
-        self.enqueue(
-            message,
-            for: session,
-            qos: receiver.qos,
-            retain: retain,
-            subscriptionIdentifier: receiver.subscriptionIdentifier,
-            share: receiver.share,
-            &context
-        )
+        self.enqueue(message, for: session, options, &context)
         if session.connection == nil {
-            self.shard.jobs.onJob(receiver.share, for: session)
+            self.shard.jobs.onJob(options.share, for: session)
         } else if session.isSaturated {
             self.shard.busyMembers.onJobs(for: session, areMoved: message.hasOnlyTime)
         }

@@ -168,14 +168,7 @@ struct WithheldJobs {
         var copy = SessionQueue()
         session.state.queue.withRecord(of: entry) { record in
             guard let job: MessageView = MessageRecord.read(record) else { return }
-            copy.append(
-                job,
-                qos: entry.qos,
-                retain: entry.retain,
-                subscriptionIdentifier: entry.subscriptionIdentifier,
-                share: entry.share,
-                keepsOrigin: true
-            )
+            copy.append(job, entry.options, keepsOrigin: true)
         }
         // The new entry and the removal of the old one are stored in one transaction.
         self.shard.tails.appendAndStore(copy, to: session)

@@ -28,10 +28,10 @@ final class WillGate {
     }
 
     /// Holds a message behind the latest will. The gate must not be open.
-    fileprivate func hold(_ message: MessageView, retain: Bool, subscriptionIdentifier: UInt32) {
+    fileprivate func hold(_ message: MessageView, _ options: SendOptions) {
         var last: Segment = self.segments.removeLast()
         self.byteCount -= last.messages.byteCount
-        last.messages.append(message, qos: .atMostOnce, retain: retain, subscriptionIdentifier: subscriptionIdentifier)
+        last.messages.append(message, options)
         self.byteCount += last.messages.byteCount
         self.segments.append(last)
     }
@@ -73,8 +73,19 @@ struct WillGateShell {
         if mayHaveWill { self.closeGate(of: session) }
     }
 
+    /// Holds, sends or queues a message that has waited at an earlier gate.
+    func deliver(_ message: MessageView, _ options: SendOptions, _ session: Session, _ context: inout PublishContext) {
+        if options.qos == .atMostOnce {
+            if self.hold(message, options, session) { return }
+            guard self.connection.delivery.queuesAtMostOnce(session) else {
+                return self.connection.send(message, options)
+            }
+        }
+        self.connection.delivery.enqueue(message, for: session, options, &context)
+    }
+
     /// - Returns: false if the caller must deliver the QoS 0 message now.
-    func hold(_ message: MessageView, retain: Bool, identifier: UInt32, _ session: Session) -> Bool {
+    func hold(_ message: MessageView, _ options: SendOptions, _ session: Session) -> Bool {
         guard let gate = self.connection.willGate,
             gate.byteCount > 0 || !self.connection.delivery.queuesAtMostOnce(session)
         else {
@@ -85,7 +96,7 @@ struct WillGateShell {
         let bytesMax: Int = min(8 << 20, self.shard.limits.queuedBytesMax / 2)
         if !gate.hasOverflowed {
             if gate.byteCount + message.payload.count < bytesMax {
-                gate.hold(message, retain: retain, subscriptionIdentifier: identifier)
+                gate.hold(message, options)
                 return true
             }
             gate.hasOverflowed = true
@@ -119,11 +130,7 @@ struct WillGateShell {
                 else {
                     return
                 }
-                self.connection.send(
-                    message,
-                    retain: entry.retain,
-                    subscriptionIdentifier: entry.subscriptionIdentifier
-                )
+                self.connection.send(message, entry.options)
             }
         }
     }

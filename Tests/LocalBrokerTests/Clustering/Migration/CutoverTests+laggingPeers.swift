@@ -12,7 +12,7 @@ extension CutoverTests {
         var log = SessionQueue()
         for payload in payloads {
             withMessage(topic: "t", payload: payload) {
-                log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                log.append($0, SendOptions(qos: .atLeastOnce))
             }
         }
         return SessionImage.encode(messages: log)

@@ -29,7 +29,7 @@ extension CutoverTests {
             var state = SessionState()
             state.failedPrimary = FailedPrimary(node: 7, batch: 0, messages: [])
             withMessage(topic: "t", payload: "1") {
-                state.queue.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
+                state.queue.append($0, SendOptions(qos: .exactlyOnce))
             }
             let image = SessionImage.encode(state, nowMilliseconds: 5)
             try await session.eventLoop.submit {
@@ -59,7 +59,7 @@ extension CutoverTests {
             var state = SessionState()
             state.failedPrimary = FailedPrimary(node: 7, batch: 0, messages: [])
             withMessage(topic: "t", payload: "1") {
-                state.queue.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
+                state.queue.append($0, SendOptions(qos: .exactlyOnce))
             }
             let image = SessionImage.encode(state, nowMilliseconds: 5)
             // The replica of node 7 has the first message but not the second. Node 6 is another failed node.

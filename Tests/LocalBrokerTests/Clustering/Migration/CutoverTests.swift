@@ -294,7 +294,7 @@ struct CutoverTests {
         var state = SessionState()
         for payload in payloads {
             withMessage(topic: "t", payload: payload) {
-                state.queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                state.queue.append($0, SendOptions(qos: .atLeastOnce))
             }
         }
         return SessionImage.encode(state, nowMilliseconds: 5)

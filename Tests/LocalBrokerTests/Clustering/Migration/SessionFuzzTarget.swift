@@ -36,7 +36,7 @@ struct SessionFuzzTarget: FuzzTarget {
         full.provisional = ProvisionalSession(original: home)
         var log = SessionQueue()
         withMessage(qos: .atLeastOnce, expiry: 9_000, stamp: 7) {
-            log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            log.append($0, SendOptions(qos: .atLeastOnce))
         }
         var images = [SessionImage.encode(plain.subscriptions), SessionImage.encode(messages: log)]
         images += [SessionState(), plain, full].map { SessionImage.encode($0, nowMilliseconds: 5) }

@@ -22,10 +22,12 @@ struct SessionImageTests {
             withMessage(topic: "a/b", payload: "\(number)", qos: .exactlyOnce) { message in
                 state.queue.append(
                     message,
-                    qos: number % 2 == 0 ? .exactlyOnce : .atLeastOnce,
-                    retain: number == 5,
-                    subscriptionIdentifier: UInt32(number),
-                    share: number == 4 ? share : 0
+                    SendOptions(
+                        qos: number % 2 == 0 ? .exactlyOnce : .atLeastOnce,
+                        retain: number == 5,
+                        subscriptionIdentifier: UInt32(number),
+                        share: number == 4 ? share : 0
+                    )
                 )
             }
         }
@@ -190,7 +192,7 @@ struct SessionImageTests {
         var state = self.state()
         let before = self.messages(state)
         withMessage(topic: "a/b", payload: "qos 0", qos: .atMostOnce) {
-            state.queue.append($0, qos: .atMostOnce, retain: false, subscriptionIdentifier: 0)
+            state.queue.append($0, SendOptions(qos: .atMostOnce))
         }
         let image = SessionImage.encode(state, nowMilliseconds: 5)
         let subscribed = try self.subscribed(state)
@@ -242,7 +244,7 @@ struct SessionImageTests {
             identifier: 1
         )
         withMessage(topic: "t", payload: "here", qos: .atLeastOnce) {
-            here.queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            here.queue.append($0, SendOptions(qos: .atLeastOnce))
         }
         here.queue.appendWaiting(of: here.merge(self.state()))
         #expect(here.subscriptions.count == 2)

@@ -15,7 +15,7 @@ struct QueueMergeTests {
                 message.id = MessageID(stream: 1, sequence: UInt64(id))
                 let number: UInt64 = log.lastMessage + 1
                 log.lastPacketID = id - 1
-                log.append(message, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0, storedAs: number)
+                log.append(message, SendOptions(qos: .exactlyOnce), storedAs: number)
             }
         }
         return log

@@ -24,7 +24,7 @@ struct SessionMergeTests {
             withMessage { (message: MessageView) -> Void in
                 var message: MessageView = message
                 message.id = MessageID(stream: stream, sequence: sequence)
-                state.queue.append(message, qos: qos, retain: false, subscriptionIdentifier: 0, share: share)
+                state.queue.append(message, SendOptions(qos: qos, share: share))
             }
         }
         return state

@@ -69,14 +69,7 @@ struct RetainedCatchUpTests {
                 properties.withUnsafeBytes { properties in
                     var message = message
                     message.properties = properties
-                    self.shard.delivery.enqueue(
-                        message,
-                        for: self.session,
-                        qos: .atLeastOnce,
-                        retain: false,
-                        subscriptionIdentifier: 0,
-                        &context
-                    )
+                    self.shard.delivery.enqueue(message, for: self.session, SendOptions(qos: .atLeastOnce), &context)
                 }
             }
         }

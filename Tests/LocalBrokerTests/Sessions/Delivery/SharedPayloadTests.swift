@@ -33,7 +33,7 @@ struct SharedPayloadTests {
             let payload = isShared ? SharedPayload(copying: message) : nil
             defer { withExtendedLifetime(payload) {} }
             if let payload { message.setBody(payload) }
-            queue.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0, storedAs: number)
+            queue.append(message, SendOptions(qos: .atLeastOnce), storedAs: number)
             return payload.map(Watch.init)
         }
     }
@@ -110,7 +110,7 @@ struct SharedPayloadTests {
                     if replacement != nil { (copied.properties, shared.properties) = (changed, changed) }
                     var (expected, queue) = (ByteBuffer(), SessionQueue())
                     MessageRecord.append(copied, qos: .atLeastOnce, to: &expected)
-                    queue.append(shared, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                    queue.append(shared, SendOptions(qos: .atLeastOnce))
                     #expect(queue.records.inlineCount < 100 && queue.byteCount == expected.readableBytes)
                     let migrated = try #require(SessionImage.decodeMessages(SessionImage.encode(messages: queue)))
                     #expect(migrated.records.inlineCount < 100 && migrated.earliestExpiry == 9)

@@ -12,7 +12,7 @@ struct JobQueueTests {
         Array("t\(payload)".utf8).withUnsafeBytes { bytes in
             let empty = UnsafeRawBufferPointer(start: nil, count: 0)
             let message = MessageView(topic: bytes, properties: empty, payload: empty, qos: qos, retain: false)
-            log.append(message, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number)
+            log.append(message, SendOptions(qos: qos), storedAs: number)
         }
         log.storedThrough = number
     }

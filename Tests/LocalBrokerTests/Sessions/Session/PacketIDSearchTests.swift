@@ -11,7 +11,7 @@ struct PacketIDSearchTests {
         queue.lastPacketID = packetID - 1
         let number = queue.lastMessage + 1
         withMessage(payload: "x") {
-            queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0, storedAs: number)
+            queue.append($0, SendOptions(qos: .atLeastOnce), storedAs: number)
         }
     }
 

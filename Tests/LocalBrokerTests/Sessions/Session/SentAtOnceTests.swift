@@ -9,18 +9,12 @@ import Testing
 struct SentAtOnceTests {
     private static func send(_ payload: String, _ log: inout SessionQueue, keepsRecord: Bool) -> UInt16 {
         withMessage(payload: payload) {
-            log.appendSent(
-                $0,
-                PublishHeader(version: .v5, qos: .atLeastOnce),
-                share: 0,
-                storedAs: 0,
-                keepsRecord: keepsRecord
-            )
+            log.appendSent($0, SendOptions(qos: .atLeastOnce), storedAs: 0, keepsRecord: keepsRecord)
         }
     }
 
     private static func queue(_ payload: String, _ log: inout SessionQueue) {
-        withMessage(payload: payload) { log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0) }
+        withMessage(payload: payload) { log.append($0, SendOptions(qos: .atLeastOnce)) }
     }
 
     @Test("a message bypasses the session queue only if the send window has room and no other message is waiting")

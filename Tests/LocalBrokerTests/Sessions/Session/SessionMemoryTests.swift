@@ -151,7 +151,7 @@ struct SessionMemoryTests {
         var state = SessionState()
         for packetID in [1, 2] as [UInt16] {
             withMessage(payload: "kept") {
-                state.queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                state.queue.append($0, SendOptions(qos: .atLeastOnce))
             }
             _ = state.received.insert(packetID)
             state.releaseEmptyBuffers()

@@ -10,7 +10,7 @@ struct SessionQueueTests {
     private func queue(_ payloads: [String], qos: QoS = .atLeastOnce) -> SessionQueue {
         var queue = SessionQueue()
         for payload in payloads {
-            withMessage(payload: payload) { queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0) }
+            withMessage(payload: payload) { queue.append($0, SendOptions(qos: qos)) }
         }
         return queue
     }
@@ -62,7 +62,7 @@ struct SessionQueueTests {
     func atMostOnce() {
         var queue = self.queue(["1"])
         for (payload, qos) in [("2", QoS.atMostOnce), ("3", .exactlyOnce), ("4", .atMostOnce)] {
-            withMessage(payload: payload) { queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0) }
+            withMessage(payload: payload) { queue.append($0, SendOptions(qos: qos)) }
         }
         #expect(queue.atMostOnce == 2)
         let sent = self.send(&queue)
@@ -79,7 +79,7 @@ struct SessionQueueTests {
     func acknowledgedBehindAtMostOnce() {
         var queue = self.queue(["1"])
         for (payload, qos) in [("2", QoS.atMostOnce), ("3", .exactlyOnce), ("4", .exactlyOnce)] {
-            withMessage(payload: payload) { queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0) }
+            withMessage(payload: payload) { queue.append($0, SendOptions(qos: qos)) }
         }
         #expect(self.send(&queue, window: 2).map(\.payload) == ["1", "2", "3"])
         #expect(queue.onReceived(2, isError: false) == true)
@@ -103,7 +103,7 @@ struct SessionQueueTests {
         var queue = SessionQueue()
         for (number, qos) in [(UInt64(10), QoS.atLeastOnce), (20, .exactlyOnce), (30, .atLeastOnce)] {
             withMessage(payload: "\(number)") {
-                queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number)
+                queue.append($0, SendOptions(qos: qos), storedAs: number)
             }
         }
         #expect(self.send(&queue).map(\.payload) == ["10"])
@@ -116,7 +116,7 @@ struct SessionQueueTests {
     func changes() {
         var queue = SessionQueue()
         for (number, qos) in [(UInt64(10), QoS.atLeastOnce), (20, .exactlyOnce), (30, .atLeastOnce)] {
-            withMessage { queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number) }
+            withMessage { queue.append($0, SendOptions(qos: qos), storedAs: number) }
         }
         queue.storedThrough = 30
         #expect(!queue.hasChanges)
@@ -145,7 +145,7 @@ struct SessionQueueTests {
         var queue = SessionQueue()
         withMessage { message in
             func append(_ number: UInt64) {
-                queue.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0, storedAs: number)
+                queue.append(message, SendOptions(qos: .atLeastOnce), storedAs: number)
             }
             append(1)
             #expect(self.send(&queue).map(\.id) == [1])
@@ -190,7 +190,7 @@ struct SessionQueueTests {
         var queue = self.queue(["1"])
         for payload in ["2", "3", "4"] {
             withMessage(payload: payload) {
-                queue.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
+                queue.append($0, SendOptions(qos: .exactlyOnce))
             }
         }
         _ = self.send(&queue, window: 3)
@@ -312,7 +312,7 @@ struct SessionQueueTests {
         var queue = SessionQueue()
         var last: UInt16 = 0
         for index in 0..<70_000 {
-            withMessage(payload: "x") { queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0) }
+            withMessage(payload: "x") { queue.append($0, SendOptions(qos: .atLeastOnce)) }
             let sent = self.send(&queue)
             #expect(sent.count == 1)
             last = sent[0].id
@@ -357,7 +357,7 @@ struct SessionQueueTests {
         _ = self.send(&queue)
         for number in 0..<20_000 {
             withMessage(payload: "\(number)") {
-                queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                queue.append($0, SendOptions(qos: .atLeastOnce))
             }
             if queue.waitingCount > 10 { #expect(queue.dropOldestWaiting() == true) }
         }
@@ -378,7 +378,7 @@ struct SessionQueueTests {
             case 0..<3:
                 waiting.append(next)
                 withMessage(payload: "\(next)") {
-                    queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                    queue.append($0, SendOptions(qos: .atLeastOnce))
                 }
                 next += 1
             case 3, 4:

@@ -148,7 +148,7 @@ struct ConnectionLogTests {
             var will = message
             will.id = MessageID(willOf: self.connection(1, shard.shared.wills.startStamp + 10))
             if variant != "proven" { will.id.markPresumed() }
-            copy.queue.append(will, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            copy.queue.append(will, SendOptions(qos: .atLeastOnce))
         }
         let kept = shard.wills.filterMerged(copy.queue, isFromSoleLostPeer: shard.wills.isAdoptedBySoleLostPeer(copy))
         #expect(kept.waitingCount == (variant == "adopted" ? 0 : 1))
@@ -178,7 +178,7 @@ struct ConnectionLogTests {
         var keys: [MessageID] = []
         withMessage(topic: "w", payload: "gone") { (message: MessageView) -> Void in
             var log = SessionQueue()
-            log.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            log.append(message, SendOptions(qos: .atLeastOnce))
             var will = message
             for id in ids {
                 will.id = id
