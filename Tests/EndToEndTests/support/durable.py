@@ -1,10 +1,12 @@
 """Clients that remember what a broker has promised them, through its crashes, and see whether it was kept."""
 
+import contextlib
 import random
+import socket
 from dataclasses import dataclass
 
 from support.dunlin import PATIENCE
-from support.releases import Releases
+from support.releases import Releases, qos_2_identifier
 from support.wire import (
     CONNACK,
     PUBACK,
@@ -71,6 +73,20 @@ class Flow:
 
     def close(self):
         self._socket.close()
+
+    def abandon(self):
+        """Ends the connection for the broker, but keeps what it has sent for `unread_identifiers`."""
+        self.releases = None
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
+
+    def unread_identifiers(self):
+        """The identifiers of the QoS 2 messages between the last packet that was read and the connection's end."""
+        identifiers = set()
+        with contextlib.suppress(ConnectionError):
+            while True:
+                identifiers.add(qos_2_identifier(*self.packet()))
+        return identifiers - {None}
 
     def send(self, data):
         self._socket.sendall(data)

@@ -8,6 +8,8 @@ What is checked, of all that was acknowledged with PUBACK or PUBREC, at every su
 3. What one publisher sends at one QoS to one topic comes in that order. Excepted is what it sent at two nodes, if some of it
    was unacknowledged when it moved, or a node was out of reach: then each of the two may have something that waits.
    A message can also be overtaken if a network partition delayed it, and its subscriber changed nodes during that partition.
+4. A PUBREL follows a PUBLISH that the client has read. Until the cluster has settled, it may also follow one that the client
+   left unread on a connection during a partition.
 
 A client whose session is at a node that is dead or out of reach waits for it, unless it is impatient: then it gets a new
 session where it connects, which is united with the old one later; what reached both may come twice, and in another order. So
@@ -78,7 +80,7 @@ class Traveller(Actor):
                 if flow is None:
                     self.world.is_over.wait(0.02)
                     continue
-                sockets.enter_context(flow)
+                sockets.callback(self._close, flow)
                 leaves = time.monotonic() + self._stay * self.random.uniform(0.3, 1.7) if self._stay else float("inf")
                 try:
                     self.visit(flow, leaves)
@@ -94,6 +96,9 @@ class Traveller(Actor):
                 flow.send(packet(DISCONNECT))
         if how != "still open":
             sockets.close()
+
+    def _close(self, flow):
+        flow.close()
 
     def _arrive(self, flow):
         """Asks for an answer that comes when the session is stored here."""
@@ -291,6 +296,22 @@ class Subscriber(Traveller):
         self._excused = {}
         # QoS 1: acknowledged before the broker acknowledged something else to this client.
         self._settled = set()
+        # The connections that it has left during a partition, and the QoS 2 identifiers that were found unread on them.
+        self._abandoned = []
+        self._unread = set()
+
+    def _close(self, flow):
+        if any(partition.end == float("inf") for partition in self.world.partitions):
+            flow.abandon()
+            self._abandoned.append(flow)
+        else:
+            flow.close()
+
+    def _left_unread(self):
+        while self._abandoned:
+            with self._abandoned.pop() as flow:
+                self._unread |= flow.unread_identifiers()
+        return self._unread
 
     def on_new_session(self):
         self._unreleased.clear()
@@ -304,6 +325,7 @@ class Subscriber(Traveller):
     def on_settled(self):
         if self.is_in_doubt:
             self._excused = {name: publisher.next for name, publisher in self._publishers.items()}
+        self._left_unread().clear()
         super().on_settled()
 
     def visit(self, flow, leaves):
@@ -338,6 +360,7 @@ class Subscriber(Traveller):
 
     def _receive(self, flow, is_done, patience=float("inf")):
         """Until this is so, or nothing has come for so long."""
+        flow.releases.left_unread = self._left_unread
         if self.is_in_doubt:
             # It may be the other one of two sessions, whose packet identifiers mean other messages.
             self._unreleased.clear()
