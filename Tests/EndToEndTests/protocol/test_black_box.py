@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from support.barrier import wait_until_quiet
 from support.certificates import make_authority
 from support.dunlin import scaled, unique, until
 from support.measurements import record
@@ -108,6 +109,7 @@ def test_a_message_expires_while_its_receiver_is_away(plain):
     name, topic = unique("away"), unique("expiry")
     with Peer(plain, name, SessionExpiryInterval=3600) as subscriber:
         subscriber.subscribe(topic, 1)
+    wait_until_quiet(plain.node)
     with Peer(plain) as publisher:
         publisher.publish(topic, b"short", qos=1, MessageExpiryInterval=1)
         began = time.monotonic()

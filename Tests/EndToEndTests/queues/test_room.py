@@ -103,6 +103,9 @@ def test_the_longest_absent_sessions_end_when_a_queue_lacks_room(new_site, event
     elif event == "failover":
         site.power_off(a)
         wait_for_adoption(b)
+    elif event == "other node":
+        # A replica counts as used space only once it has been complete for a while.
+        site.settle()
     # Each node needs a round or two to find the abandoned sessions, and to learn of those of its peer.
     for _ in range(3):
         site.skip(HOUR, 1)
