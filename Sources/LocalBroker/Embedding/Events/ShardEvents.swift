@@ -49,12 +49,10 @@ struct ShardEvents {
         }
     }
 
-    /// Reports a message that was accepted from a client of this node.
-    @inline(__always)
+    /// Reports a message that was accepted from a client of this node. The caller checks for a consumer, because making
+    /// this value for every message would retain the shard.
     func notePublished(_ message: MessageView, by publisher: Session?, _ scope: PublishContext.Scope) {
-        if self.wants(.published), scope == .everyone {
-            self.add(.published(self.copy(message), by: publisher?.clientID.text ?? ""))
-        }
+        if scope == .everyone { self.add(.published(self.copy(message), by: publisher?.clientID.text ?? "")) }
     }
 
     /// Reports that a message from a client of this node had no subscribers.
@@ -86,12 +84,9 @@ struct ShardEvents {
     }
 
     /// Reports an acknowledgement. Call it before the session handles the acknowledgement and removes the message.
-    @inline(__always)
+    /// As for `notePublished`, the caller checks for a consumer.
     func noteAcknowledged(_ session: Session, _ kind: AckKind, _ packetID: UInt16, _ reason: ReasonCode) {
-        if self.wants(.acknowledged), !reason.isError { self.addAcknowledged(session, kind, packetID) }
-    }
-
-    private func addAcknowledged(_ session: Session, _ kind: AckKind, _ packetID: UInt16) {
+        guard !reason.isError else { return }
         session.state.queue.withMessage(receivedBy: kind, packetID) { record in
             guard let message = MessageRecord.read(record) else { return }
             self.add(.acknowledged(self.copy(message), by: session.clientID.text))

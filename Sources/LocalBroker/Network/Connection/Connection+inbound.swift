@@ -356,7 +356,9 @@ extension Connection {
     /// repeated, and is not an error.
     func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
-        self.shard.events.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
+        if self.shard.shared.events.want(.acknowledged) {
+            self.shard.events.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
+        }
         if session.state.hasLedger || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             self.shard.reconciler.histories.onAcknowledgement(ack.kind, ack.packetID, of: session)
         } else if session.state.expirySeconds > 0, self.shard.shared.reconciliation.isEnabled.load(ordering: .relaxed) {

@@ -32,7 +32,7 @@ struct SendBuffer {
 
     @inline(__always)
     mutating func append(from pool: @autoclosure () -> BufferPool, _ body: (inout ByteBuffer) -> Void) {
-        if self.bytes.storageCapacity == 0 {
+        if self.bytes.capacity == 0 {
             // A client that does not keep up gets a buffer that can grow without being copied. Otherwise one message to
             // a thousand such clients would copy a thousand buffers.
             self.bytes =

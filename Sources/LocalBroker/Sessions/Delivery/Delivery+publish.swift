@@ -54,7 +54,7 @@ extension Delivery {
         } else if scope == .everyone {
             self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)
         }
-        self.shard.events.notePublished(message, by: publisher, scope)
+        if self.shared.events.want(.published) { self.shard.events.notePublished(message, by: publisher, scope) }
         self.shard.enterTable()
         self.reader.match(topic: message.topic, into: &self.matches)
         guard !self.matches.isEmpty else {
