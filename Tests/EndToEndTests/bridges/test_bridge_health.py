@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from support.aging import alert_kinds, leave_session
+from support.barrier import wait_until_quiet
 from support.bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
 from support.certificates import make_authority
 from support.dunlin import Client, require, until
@@ -128,6 +129,7 @@ def test_the_health_topic_reports_a_filling_queue_and_dropped_messages(cluster, 
     node = cluster.node(flags=[*hq.flags(), "--data", str(tmp_path / "data"), "--max-queued-messages", "10"])
     with Client(node, "historian", version=4, clean=False) as client:
         client.subscribe("plant/a", 1)
+    wait_until_quiet(node)
     send_numbers(node, "plant/a", range(8), 1)
     assert hq.sees("queue_filling")["subject"] == "historian"
     send_numbers(node, "plant/a", range(7), 1)

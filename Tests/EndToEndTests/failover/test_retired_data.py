@@ -100,5 +100,6 @@ def test_a_retired_node_that_served_no_clients_restores_no_old_state(site, error
     site.plug(a)
     wait_for_retirement(site)
     assert retained(a) == retained(b) == {}
+    wait_until_quiet(a, b)
     assert client_ids(a) | client_ids(b) == {"historian"}
     expect_numbers(b, "historian", [])

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from support.barrier import wait_until_quiet
 from support.dunlin import PUBLISH, Client, RawSession, until
 from support.power import WRITES, Disk
 from support.replicas import PINGREQ, PINGRESP, PUBACK, TOPIC, expect_messages, keep_session, publish, wait_for_backup
@@ -62,6 +63,7 @@ def test_messages_delivered_within_the_delay_are_acknowledged_at_once_and_never_
 @pytest.mark.matrix(every=2)
 def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
     keep_session(node)
+    wait_until_quiet(node)
     with RawSession(node, "publisher") as publisher:
         replies = send(publisher, 5)
         replies += [publisher.packet() for _ in range(5 - len(replies))]
@@ -74,6 +76,7 @@ def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
 @pytest.mark.matrix(every=2)
 def test_a_stop_writes_the_delayed_messages(node):
     keep_session(node)
+    wait_until_quiet(node)
     with RawSession(node, "publisher") as publisher:
         send(publisher, 3)
     node.terminate()
