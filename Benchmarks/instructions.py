@@ -40,7 +40,8 @@ SCENARIOS: list[Scenario] = [
     Scenario("cross-node-q1", qos=1, messages=10_000, nodes=2, is_batched=True),
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
     Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
-    Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True, is_batched=True),
+    # With fewer messages, variations in the small run change the result by several percent.
+    Scenario("persistent-replicated-q1", qos=1, messages=20_000, nodes=2, is_persistent=True, is_batched=True),
     Scenario("retained-replay", qos=0, messages=20_000, is_replay=True),
     Scenario("connect-local", qos=0, messages=200, is_connect=True),
     Scenario("connect-cluster", qos=0, messages=200, nodes=2, is_connect=True),
