@@ -77,6 +77,17 @@ def test_a_live_message_waits_for_a_delayed_suback(cluster, tmp_path, qos):
         expect(raw, retained, [("t/live", b"x")])
 
 
+@pytest.mark.parametrize("qos", [0, 1])
+def test_the_first_retained_message_of_a_node_also_waits_for_a_delayed_suback(cluster, tmp_path, qos):
+    node, message = cluster.node(flags=["--data", str(tmp_path / "data"), "--shards", "1"]), ("t/first", b"x")
+    with Raw(node.mqtt) as raw:
+        raw.connect("subscriber", **PERSISTENT)
+        raw.send(subscribe("t/#", options=1) + publish(*message, qos, retain=True))
+        while (first := raw.packet()[0]) != SUBACK:
+            assert first == PUBACK
+        expect(raw, [message], [message])
+
+
 @pytest.mark.parametrize("event", ["reconnect", "restart", "migration"])
 @pytest.mark.matrix(every=3)
 def test_retained_messages_still_precede_live_ones_after_a_reconnect(cluster, tmp_path, event):

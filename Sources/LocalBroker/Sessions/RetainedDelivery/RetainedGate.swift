@@ -191,10 +191,11 @@ struct RetainedGateShell {
 
     /// Registers subscriptions whose SUBACK must wait. `endPending` must follow.
     ///
-    /// - Returns: nil if they have no retained messages to wait for.
+    /// This also applies while the store is empty, because it can get its first message before SUBACK.
+    ///
+    /// - Returns: nil if they do not ask for retained messages.
     func beginPending(_ change: SubscriptionChange, of session: Session) -> RouteVisibility? {
-        guard !session.isBridge else { return nil }
-        guard !change.retained.isEmpty, change.wantsStatus || !self.shard.shared.retained.isEmpty else { return nil }
+        guard !session.isBridge, !change.retained.isEmpty else { return nil }
         let routes: RouteVisibility = RouteVisibility()
         self.requireGate(for: session).add(RetainedGate.Pending(change: change, routes: routes))
         return routes
