@@ -86,6 +86,7 @@ def test_stored_sessions_do_not_move_to_a_node_without_storage(cluster, add):
     assert ("sessions", second.name) in {(item["kind"], item["node"]) for item in check(volatile, 1)["differences"]}
 
 
+@pytest.mark.full
 def test_a_node_that_joins_during_an_outage_keeps_messages_for_the_absent_member(add):
     first, absent = add(*UNREPLICATED), add(*UNREPLICATED)
     leave_session(absent, "valve", "commands")
@@ -98,6 +99,7 @@ def test_a_node_that_joins_during_an_outage_keeps_messages_for_the_absent_member
 
 
 @pytest.mark.parametrize("joins_first", [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.full
 def test_a_replaced_member_stays_replaced_after_restarts(add, joins_first):
     old, *nodes = add(), add(), add()
     leave_session(old, "valve", "commands")
@@ -166,6 +168,7 @@ def test_a_node_that_returns_with_an_empty_disk_raises_an_alert_for_its_missing_
 
 
 @pytest.mark.parametrize("has_session", [False, True])
+@pytest.mark.matrix(every=2)
 def test_a_replicated_node_that_returns_with_an_empty_disk_after_a_power_cut_raises_no_alert(add, has_session):
     nodes = [add(), add()]
     if has_session:

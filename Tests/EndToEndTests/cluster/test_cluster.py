@@ -3,6 +3,8 @@
 import re
 import threading
 
+import pytest
+
 from support.dunlin import Client, Subscriber, mosquitto_pub, scaled, settle, settle_subscriber, unique, until
 from support.node_status import routed
 
@@ -56,6 +58,7 @@ def test_a_will_reaches_subscribers_on_other_nodes(cluster):
         assert watcher.payloads(1) == ["gone"]
 
 
+@pytest.mark.full
 def test_survivors_keep_serving_while_a_node_dies_and_comes_back(cluster):
     first, second, third = cluster.grow(3)
     topic = unique("survivors")

@@ -235,6 +235,7 @@ def traffic():
         yield traffic
 
 
+@pytest.mark.full
 def test_messages_of_every_qos_cross_cluster_links_once_and_in_order(nodes, traffic):
     traffic.add_subscribers(nodes * 3)
     for qos in (0, 1, 2):

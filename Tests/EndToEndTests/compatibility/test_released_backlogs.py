@@ -25,6 +25,7 @@ def assert_same(received, sent):
     assert [comparable(lasting(message)) for message in received] == [comparable(message) for message in sent]
 
 
+@pytest.mark.matrix(every=3)
 def test_an_outbox_stored_by_an_earlier_release_is_delivered_to_the_returning_member(cluster, folder):
     holder = member(cluster, folder, NAME)
     assert outbox(holder) == {PARTNER: len(QUEUED)}
@@ -34,6 +35,7 @@ def test_an_outbox_stored_by_an_earlier_release_is_delivered_to_the_returning_me
         assert drain(historian) == []
 
 
+@pytest.mark.matrix(every=3)
 def test_dead_letters_keep_their_reasons_and_can_be_retried(cluster, folder):
     with remote_broker("dunlin", folder) as remote, Session(remote, "headquarters") as receiver:
         receiver.subscribe("queue/#", 2)
@@ -49,6 +51,7 @@ def test_dead_letters_keep_their_reasons_and_can_be_retried(cluster, folder):
         wait_for_bridge(node, queued_messages=0, dead_letters=0)
 
 
+@pytest.mark.matrix(every=3)
 def test_a_new_worker_gets_the_jobs_of_offline_members(cluster, folder):
     node = member(cluster, folder, NAME)
     member(cluster, folder, PARTNER)

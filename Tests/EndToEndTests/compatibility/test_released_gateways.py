@@ -36,6 +36,7 @@ def expect_directory(node):
 
 @pytest.mark.parametrize("disks", [(NAME, PARTNER), (PARTNER,)], ids=["both disks", "only the replica"])
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.matrix(every=3)
 def test_the_user_directory_and_bridge_backlog_of_an_earlier_release_are_restored(cluster, tmp_path, release, disks):
     for name in disks:
         shutil.copytree(GATEWAYS / release / name, tmp_path / name)

@@ -58,11 +58,13 @@ def openssl(*arguments, text):
 
 
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.matrix(every=2)
 def test_a_pair_starts_from_the_setup_files_of_an_earlier_release(new_host, release):
     expect_service(restore_pair(new_host, release), release)
 
 
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.matrix(every=2)
 def test_a_new_host_joins_with_an_invitation_from_an_earlier_release(new_host, release):
     first, second = hosts = [new_host(number) for number in (1, 2)]
     restore(first, SITES / release / "gw1")
@@ -80,6 +82,7 @@ def test_a_site_of_0_6_0_has_the_current_settings_without_any_upgrade_step(new_h
         assert yaml.safe_load(host.run("cat /etc/dunlin/dunlin.yaml")).items() >= initial_settings().items()
 
 
+@pytest.mark.full
 def test_the_upgrade_notes_give_a_site_of_0_5_0_the_new_certificates_and_settings(new_host):
     hosts = restore_pair(new_host, "0.5.0")
     follow_upgrade_notes(hosts, "0.5.0")

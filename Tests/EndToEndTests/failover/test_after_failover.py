@@ -148,6 +148,7 @@ def test_subscribers_end_on_the_winning_retained_value_after_a_partition(cluster
 
 
 @pytest.mark.parametrize("failure", ["kill", "partition", "restart", full_only("restart without the peer")])
+@pytest.mark.matrix(every=3)
 def test_a_client_without_unfinished_exchanges_gets_no_unsolicited_pubrel(cluster, network, tmp_path, failure):
     hosts = Hosts(cluster, network, tmp_path)
     primary, other = nodes = hosts.start(2)

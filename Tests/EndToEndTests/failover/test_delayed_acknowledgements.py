@@ -45,6 +45,7 @@ def acknowledge_late(consumer, count, delay):
         full_only("kill", 5),
     ],
 )
+@pytest.mark.matrix(every=2)
 def test_a_failure_of_the_subscribers_node_loses_nothing(cluster, tmp_path, seed, failure, delay_ms):
     disk, replicas = Disk(tmp_path / "power"), int(failure == "failover")
     # Deliveries are deferred only if the link and the subscriber share a shard.

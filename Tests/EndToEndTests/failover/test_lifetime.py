@@ -417,6 +417,7 @@ def disks(network, tmp_path):
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("network", [3], indirect=True)
+@pytest.mark.full
 def test_a_pair_fails_over_correctly_after_every_step_of_years_of_simulated_maintenance(
     cluster, network, disks, tmp_path, seed
 ):

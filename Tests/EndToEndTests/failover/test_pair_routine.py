@@ -131,6 +131,7 @@ def publishing(node, topic, retain=False):
         task.result()
 
 
+@pytest.mark.full
 def test_a_survivor_that_stops_during_the_promotion_loses_nothing(site):
     a, b = site.start()
     for number in range(10):
@@ -158,6 +159,7 @@ def test_a_shared_backlog_is_not_stored_again_for_each_session(site, shards):
     expect_numbers(b.start(), "panel-9", range(1500))
 
 
+@pytest.mark.full
 def test_planned_restarts_drop_nothing_from_a_deep_queue(small_site):
     for box in small_site.boxes:
         box.flags += ["--drain-time", "60"]

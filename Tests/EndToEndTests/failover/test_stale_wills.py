@@ -59,6 +59,7 @@ def test_every_takeover_delivers_exactly_one_will_before_the_birth(cluster, sock
 
 
 @pytest.mark.parametrize("network", [3], indirect=True)
+@pytest.mark.full
 def test_a_will_that_is_delayed_on_its_way_to_a_third_node_never_follows_the_birth(cluster, network, sockets):
     first, second, _ = nodes = start(cluster, network.hosts)
     watcher = watch(sockets, nodes)[2]

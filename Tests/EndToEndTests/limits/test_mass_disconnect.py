@@ -38,6 +38,7 @@ def open_sockets(node):
     [(0, "", False), (0, "", True), (RETAINED_WILL, "-new", False)],
     ids=["same ID", "same ID, reset", "retained, new ID"],
 )
+@pytest.mark.matrix(every=3)
 def test_when_many_clients_close_at_once_each_will_follows_the_last_message_and_precedes_the_next_connection(
     cluster, retain, suffix, is_reset
 ):

@@ -118,7 +118,7 @@ def leave(node, devices):
 
 @pytest.mark.parametrize(
     ("scheme", "qos"),
-    [("mqtt", 1), full_only("mqtt", 0), full_only("mqtt", 2), full_only("mqtts", 1), full_only("ws", 1), ("wss", 0)],
+    [("mqtt", 1), *(full_only(*case) for case in [("mqtt", 0), ("mqtt", 2), ("mqtts", 1), ("ws", 1), ("wss", 0)])],
 )
 def test_connected_devices_that_read_late_share_one_image(site, scheme, qos):
     node = site.start()

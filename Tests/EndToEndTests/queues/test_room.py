@@ -91,7 +91,7 @@ def test_a_dead_uplink_leaves_room_for_local_clients(new_site):
     assert 100 < bridge["queued_messages"] < 400 and not status(node)["storage"]["failing"]
 
 
-@pytest.mark.parametrize("event", ["nothing", "handover", full_only("failover"), "other node"])
+@pytest.mark.parametrize("event", ["nothing", full_only("handover"), full_only("failover"), "other node"])
 def test_the_longest_absent_sessions_end_when_a_queue_lacks_room(new_site, event):
     site = new_site()
     a, b = site.start()

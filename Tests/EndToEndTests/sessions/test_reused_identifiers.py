@@ -56,6 +56,7 @@ def interrupted(cluster, tmp_path, event, payloads, version=5):
 
 @pytest.mark.parametrize("dup", [False, True])
 @pytest.mark.parametrize("event", EVENTS)
+@pytest.mark.matrix(every=3)
 def test_a_new_message_with_an_unreleased_identifier_is_delivered(cluster, tmp_path, event, dup):
     old, new = [f"old {number}" for number in range(40)], [f"new {number}" for number in range(40)]
     with interrupted(cluster, tmp_path, event, old, version=4 if dup else 5) as (node, publisher):

@@ -159,6 +159,7 @@ def test_a_session_with_storage_survives_its_move(cluster, tmp_path):
         until(lambda: mover.payloads(1) == ["moved back"], "what came after the move")
 
 
+@pytest.mark.full
 def test_a_client_that_moves_all_the_time_loses_nothing(cluster):
     # Each connection has a new paho client, which lacks the messages that its predecessor holds until their PUBREL.
     # With replication, PUBREL waits for storage, and can therefore go to the next connection.
