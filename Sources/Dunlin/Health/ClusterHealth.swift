@@ -129,10 +129,13 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
 
     /// The parts of the report whose change causes a new report to be published.
     var outline: [String] {
-        self.members.map { "\($0.name) \($0.state) \($0.version ?? "")" }
-            + self.alerts.map { "\($0.kind) \($0.severity) \($0.node) \($0.subject)" }
-            + self.alerts.filter { $0.kind == DunlinControl.Alert.Kind.stationsUnwell.rawValue }.map(\.message)
-            + (self.virtualAddress?.holders ?? []) + (self.bridges ?? []).map(\.outline)
+        let members: [String] = self.members.map { "\($0.name) \($0.state) \($0.version ?? "")" }
+        let alerts: [String] = self.alerts.map { "\($0.kind) \($0.severity) \($0.node) \($0.subject)" }
+        let stationsUnwell: String = DunlinControl.Alert.Kind.stationsUnwell.rawValue
+        let stations: [String] = self.alerts.filter { $0.kind == stationsUnwell }.map(\.message)
+        let holders: [String] = self.virtualAddress?.holders ?? []
+        let bridges: [String] = (self.bridges ?? []).map(\.outline)
+        return Array([members, alerts, stations, holders, bridges].joined())
     }
 
     /// The JSON text, followed by versions with fewer and fewer alerts, and then without the bridges, for brokers that
