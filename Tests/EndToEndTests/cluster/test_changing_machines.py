@@ -98,7 +98,7 @@ def test_a_node_that_joins_during_an_outage_keeps_messages_for_the_absent_member
     expect_numbers(absent.start(), "valve", [1, 2])
 
 
-@pytest.mark.parametrize("joins_first", [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.parametrize("joins_first", [False, True])
 @pytest.mark.full
 def test_a_replaced_member_stays_replaced_after_restarts(add, joins_first):
     old, *nodes = add(), add(), add()

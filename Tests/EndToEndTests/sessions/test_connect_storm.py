@@ -43,7 +43,7 @@ def test_a_connect_storm_resumes_or_discards_exactly_the_existing_sessions(clust
             client.expect_ping()
 
 
-@pytest.mark.parametrize("size", [3, full_only(7)])
+@pytest.mark.parametrize("size", [3, 7])
 @pytest.mark.full
 def test_no_will_follows_its_birth_message_in_a_storm_of_takeovers(cluster, size):
     nodes = start(cluster, [None] * size)
