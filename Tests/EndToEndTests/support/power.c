@@ -292,15 +292,19 @@ static ino_t last_name_of(const char *path) {
     return status.st_ino;
 }
 
-// What a removed file had is on the disk as long as its name is. Its inode number may come again.
-static int forget(ino_t inode, int result) {
+// Unlinks a path, or renames another one over it. What a removed file had is on the disk as long as its name is. Its
+// inode number may come again at once, so the lock keeps a new file from being tracked until the old one is forgotten.
+static int remove_name(const char *path, const char *replacement) {
     char object[PATH_MAX];
-    if (!inode || result != 0) return result;
     pthread_mutex_lock(&lock);
-    object_path(object, inode);
-    NEXT(unlink)(object);
-    for (int i = 0; i < file_count; i++)
-        if (files[i].inode == inode) files[i].inode = 0;
+    ino_t inode = last_name_of(path);
+    int result = replacement ? NEXT(rename)(replacement, path) : NEXT(unlink)(path);
+    if (inode && result == 0) {
+        object_path(object, inode);
+        NEXT(unlink)(object);
+        for (int i = 0; i < file_count; i++)
+            if (files[i].inode == inode) files[i].inode = 0;
+    }
     pthread_mutex_unlock(&lock);
     return result;
 }
@@ -407,15 +411,13 @@ SYNC(fsync)
 SYNC(fdatasync)
 
 int unlink(const char *path) {
-    ino_t inode = last_name_of(path);
-    if (inode) count_down(DIE_AT_CALL);
-    return forget(inode, NEXT(unlink)(path));
+    if (last_name_of(path)) count_down(DIE_AT_CALL);
+    return remove_name(path, NULL);
 }
 
 int rename(const char *from, const char *to) {
-    ino_t inode = last_name_of(to);
     if (within(from)) count_down(DIE_AT_CALL);
-    return forget(inode, NEXT(rename)(from, to));
+    return remove_name(to, from);
 }
 
 // Ways around the layer that nothing takes today: who takes one is to be told, not to pass unseen.
