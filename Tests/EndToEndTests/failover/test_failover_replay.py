@@ -138,7 +138,8 @@ def test_replayed_messages_from_three_nodes_join_live_ones_without_gaps_or_dupli
             until(lambda node=node, sent=sent: sent[-1] in numbers(after, node), "the last message arrives")
             first, second = numbers(before, node), numbers(after, node)
             assert first == sent[: len(first)] and second == sent[second[0] :]
-            assert second[0] == len(first) if end is stop else second[0] <= len(first)
+            # A QoS 1 message is repeated if the node had not received its PUBACK.
+            assert second[0] == len(first) if (end, qos) == (stop, 0) else second[0] <= len(first)
 
 
 def read_identifiers(flow, found, is_done):

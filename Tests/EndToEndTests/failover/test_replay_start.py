@@ -108,7 +108,32 @@ def test_a_slow_subscriber_gets_the_messages_that_were_still_in_its_stopped_node
         first = remaining_payloads(slow)
     second = payloads(subscriber(b, "panel", qos), b)
     assert len(first) < len(sent) and first == sent[: len(first)]
-    assert second == sent[-len(second) :] and 0 <= len(first) + len(second) - len(sent) < len(first)
+    assert second == sent[-len(second) :]
+    # The client has acknowledged nothing.
+    assert second == sent if qos else 0 <= len(first) + len(second) - len(sent) < len(first)
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_a_failover_replay_begins_with_the_first_message_that_the_client_has_not_completed(cluster, qos):
+    a, b = start(cluster, 2)
+    sent = [str(number) for number in range(10)]
+    with subscriber(a, "panel", qos) as panel, Flow(b, "", clean=True) as sensor:
+        wait_for_routes(a, b)
+        for text in sent:
+            sensor.publish("plant/flow", text.encode(), qos)
+        messages = [panel.message(*panel.packet()) for _ in sent]
+        for message in messages[:4]:
+            panel.acknowledge(message)
+            if qos == 2:
+                panel.send(wire.packet(wire.PUBCOMP, panel.answer(wire.PUBREL)[1][:2]))
+        if qos == 2:
+            # Some libraries deliver a message only when its PUBREL arrives.
+            panel.acknowledge(messages[4])
+            panel.answer(wire.PUBREL)
+        panel.send(wire.packet(wire.PINGREQ))
+        panel.answer(wire.PINGRESP)
+        assert a.terminate() == 0
+    assert payloads(subscriber(b, "panel", 1), b) == sent[4:]
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)

@@ -6,6 +6,9 @@ import Protocol
 /// A message counts as delivered once the session has it. When the connection ends, the ticket goes back to the first
 /// message that is still queued, or that the client's TCP stack has not acknowledged. To find the latter, the bytes to
 /// the client are divided into short *segments*, and the first message of each stream in a segment is remembered.
+///
+/// A QoS 1 or 2 message stays queued until the client has completed it. Having reached the client's host is not enough,
+/// because a library that fails to write an acknowledgement discards what it has not read yet.
 struct ReplayPosition {
     private struct Mark {
         /// The offset in the connection's bytes at which the next segment begins, if there is one.
@@ -80,10 +83,10 @@ struct ReplayPosition {
     }
 
     /// - Parameters:
-    ///   - unsent: the messages that end with the connection.
+    ///   - queues: the messages that end with the connection.
     ///   - unacknowledged: the offsets of the bytes that the client's TCP stack has not acknowledged.
     ///   - isOrderly: false if the client has been unreachable for an unknown time.
-    func ticket(unsent: [SessionQueue], unacknowledged: Range<UInt64>, isOrderly: Bool, now: UInt64) -> ReplayTicket {
+    func ticket(queues: [SessionQueue], unacknowledged: Range<UInt64>, isOrderly: Bool, now: UInt64) -> ReplayTicket {
         let since = now.shifted(by: -Self.transitMilliseconds)
         var ticket = ReplayTicket(time: now, since: max(since, self.subscribedAt ?? 0))
         guard isOrderly else { return ticket }
@@ -92,10 +95,12 @@ struct ReplayPosition {
         if unacknowledged.upperBound - unacknowledged.lowerBound > Self.delayedBytesMax {
             for mark in self.marks where mark.segmentEnd > unacknowledged.lowerBound { rewind(to: mark.id) }
         }
-        for queue in unsent {
-            queue.forEachWaiting { _, record in
-                if let id = MessageRecord.read(record)?.id, id.isPresent { rewind(to: id) }
-            }
+        func include(_: SessionQueue.Entry, _ record: RecordView) {
+            if let id = MessageRecord.read(record)?.id, id.isPresent { rewind(to: id) }
+        }
+        for queue in queues {
+            queue.forEachUnfinished(include)
+            queue.forEachWaiting(include)
         }
         if !rewound.isEmpty {
             // The missed messages can be older than `transitMilliseconds`, so the replay must start earlier.

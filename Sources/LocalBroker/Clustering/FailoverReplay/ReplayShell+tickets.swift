@@ -58,7 +58,7 @@ extension ReplayShell {
         if isCutOff || [.ended(.serverShuttingDown), .ended(.useAnotherServer)].contains(self.connection.ending) {
             let queue = session.state.expirySeconds == 0 ? session.state.queue : nil
             subscriber.ticket = self.progress.position.ticket(
-                unsent: [queue, self.connection.retainedGate?.takeMessages(), held].compactMap(\.self),
+                queues: [queue, self.connection.retainedGate?.takeMessages(), held].compactMap(\.self),
                 unacknowledged: self.unacknowledgedBytes,
                 isOrderly: !isCutOff,
                 now: now

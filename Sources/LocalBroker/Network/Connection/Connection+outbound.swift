@@ -127,9 +127,9 @@ extension Connection {
         of session: Session
     ) {
         var header = header
-        // A session that ends with its connection never sends a message again.
+        // A session that ends with its connection never sends a message again, but its replay ticket names it.
         let isNeeded: Bool =
-            session.state.expirySeconds > 0 || number != 0 || options.share != 0
+            session.state.expirySeconds > 0 || number != 0 || options.share != 0 || session.followsReplay
             || self.shard.events.wants(.acknowledged)
         header.packetID = session.state.queue.appendSent(message, options, storedAs: number, keepsRecord: isNeeded)
         if session.followsReplay { self.replay?.noteSending(message.id, retain: header.retain) }

@@ -19,7 +19,7 @@ struct ReplayPositionTests {
     }
 
     private func lastDelivered(unacknowledged: Range<UInt64>) -> UInt64? {
-        self.position.ticket(unsent: [], unacknowledged: unacknowledged, isOrderly: true, now: 20_000).delivered[7]
+        self.position.ticket(queues: [], unacknowledged: unacknowledged, isOrderly: true, now: 20_000).delivered[7]
     }
 
     @Test("a failover replay includes every message that TCP has not acknowledged, and at most 2 KiB before them")
