@@ -299,9 +299,11 @@ class Subscriber(Traveller):
         # The connections that it has left during a partition, and the QoS 2 identifiers that were found unread on them.
         self._abandoned = []
         self._unread = set()
+        self._left_at = 0.0
 
     def _close(self, flow):
-        if any(partition.end == float("inf") for partition in self.world.partitions):
+        # A socket that stays open is closed only after the next CONNACK, which may follow the end of the partition.
+        if any(partition.end > self._left_at for partition in self.world.partitions):
             flow.abandon()
             self._abandoned.append(flow)
         else:
@@ -329,7 +331,10 @@ class Subscriber(Traveller):
         super().on_settled()
 
     def visit(self, flow, leaves):
-        self._receive(flow, lambda: time.monotonic() >= leaves or self.world.is_over.is_set())
+        try:
+            self._receive(flow, lambda: time.monotonic() >= leaves or self.world.is_over.is_set())
+        finally:
+            self._left_at = time.monotonic()
 
     def finish(self):
         """Until all that was acknowledged is here, and what may come behind it."""
