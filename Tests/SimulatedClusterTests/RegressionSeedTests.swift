@@ -24,6 +24,8 @@ struct RegressionSeedTests {
             (.all, 730_001_083),
             // A slow claim accepted an abandoned CONNECT after the client's next one.
             (.crashes, 730_001_081),
+            // Jobs stayed in the backlog of a member that had left during a partition.
+            (.outages, 469_335_939),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
         ] as [(ClusterSimulation.FaultProfile, UInt64)]

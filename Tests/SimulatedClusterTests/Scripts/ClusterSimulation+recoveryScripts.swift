@@ -113,6 +113,21 @@ extension ClusterSimulation {
         self.waitForJobs()
     }
 
+    func loseWitnessesOfDeparture(_ roles: Roles) {
+        self.holdJobsInIsolation(roles)
+        self.retire(roles.primary)
+        self.runUntilViolation(milliseconds: 2_000)
+        let successor = self.addNode()
+        self.isolate(roles.third)
+        self.startAndWait(successor)
+        self.runUntilViolation(milliseconds: 2_000)
+        self.retire(roles.replicaNode)
+        self.stopGracefully(successor)
+        self.startAndWait(successor)
+        self.healPartition()
+        self.waitForJobs()
+    }
+
     func missFailover(_ roles: Roles) {
         self.holdJobsInIsolation(roles)
         self.end(roles.primary, notifiesPeers: true)

@@ -247,6 +247,9 @@ extension ClusterSimulation {
         /// records.
         /// Rule: An isolated node's jobs reach a member that has changed nodes.
         case jobsAfterMissedDeparture
+        /// An isolated node has jobs for a node that leaves. The only node that saw it leave is then replaced.
+        /// Rule: An isolated node's jobs reach a member that has changed nodes.
+        case jobsAfterUnwitnessedDeparture
         /// An isolated node has jobs for a node that fails over and returns with an empty disk.
         /// Rule: An isolated node's jobs reach a member that has changed nodes.
         case jobsAfterMissedFailover

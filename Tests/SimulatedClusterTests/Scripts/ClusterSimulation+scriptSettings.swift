@@ -39,7 +39,7 @@ extension ClusterSimulation.Script {
             true
         case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
             .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
+            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk, .jobsAfterUnwitnessedDeparture:
             true
         case .oldReplica, .abandonedReplica, .unresponsiveBystander, .acknowledgedAfterMigration,
             .unannouncedConnection:
@@ -99,7 +99,7 @@ extension ClusterSimulation.Script {
             .all
         case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
             .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
+            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk, .jobsAfterUnwitnessedDeparture:
             .all
         case .replacedWorkers, .deathDuringJobTransfer, .jobsForEmptyNode, .rollbackWithoutStorage: .crashes
         case .presumedWills, .lateRefutation, .retainedConflict: .partitions

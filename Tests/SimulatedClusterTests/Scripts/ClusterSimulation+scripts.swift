@@ -61,6 +61,7 @@ extension ClusterSimulation {
         case .willDuringStartup: self.restartWithDelayedWill(roles)
         case .promotionOnFailingDisk: self.promoteOnFailingDisk(roles)
         case .jobsAfterMissedDeparture: self.missDeparture(roles)
+        case .jobsAfterUnwitnessedDeparture: self.loseWitnessesOfDeparture(roles)
         case .jobsAfterMissedFailover: self.missFailover(roles)
         case .jobsForUnreachableMember: self.forwardJobsWithoutMember(roles)
         case .retainedValueOnlyInQueue: self.keepRetainedValueInQueue(roles)

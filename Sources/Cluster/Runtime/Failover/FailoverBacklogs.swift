@@ -28,9 +28,11 @@ import NIOCore
 ///   record when it restarts. After meeting a new or restarted member, this node waits `returnGracePeriod` and then
 ///   redirects the backlogs of the members that are still unreachable. It keeps them too, with their shares, in case
 ///   the members return.
-/// - A peer reports that an unreachable member had left gracefully. Unless the member returns within
-///   `returnGracePeriod`, its shares are reassigned. This includes unconfirmed QoS 2 messages, which a group member may
-///   already have received.
+/// - A peer reports that an unreachable member had left gracefully, or the roster releases a member without a failover
+///   that this node knows of. Unless the member returns within `returnGracePeriod`, its shares are reassigned. This
+///   includes unconfirmed QoS 2 messages, which a group member may already have received. While the outbox has gaps, a
+///   released member keeps its groups' routes, because their members may be unreachable; the messages that these routes
+///   collect are reassigned afterwards.
 /// - A member has restarted without its sessions, and its *orphaned* backlog has found no promoted replica. The shares
 ///   are reassigned.
 /// - A promoted replica died during its failover. Its own backlog is redirected once its primary and its host are back,
@@ -47,7 +49,7 @@ final class FailoverBacklogs {
     private var hub: LinkHub { self.failover.hub }
     /// Unreachable members whose failover may have been forgotten, and when their backlogs are redirected.
     private var possibleFailovers: [NodeID: NIODeadline] = [:]
-    /// Unreachable members that are reported to have left, and when their share group records are reassigned.
+    /// Absent members that are released or reported to have left, and when their share group records are reassigned.
     private var missedDepartures: [NodeID: NIODeadline] = [:]
     /// Passes records to the outbox.
     private let onRedirect: (ByteBuffer, _ primary: NodeID, _ isOrphaned: Bool) -> Void
@@ -211,10 +213,25 @@ final class FailoverBacklogs {
         self.missedDepartures[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnGracePeriod
     }
 
-    /// Reassigns the share group messages of members that are reported to have left. This includes transmitted QoS 2
-    /// records, which stay in the backlog of a member that is merely unreachable.
+    /// Whether the member is released, and its backlog may have share group messages that are due to be reassigned.
+    func hasStrandedShares(_ name: String) -> Bool {
+        guard let absent = self.hub.absentPeers[name], absent.primary == nil, absent.outlet != nil,
+            !absent.state.isAdopted, let entry: RosterEntry = self.failover.core.members.roster[name],
+            entry.state == .released, entry.node.epoch >= absent.epoch, absent.routes.contains(where: \.isShared)
+        else { return false }
+        return !absent.hasReassignedShares || !self.hasGaps
+    }
+
+    private var hasGaps: Bool { self.failover.outbox?.members.gaps.isEmpty == false }
+
+    /// Reassigns the share group messages of members that are released or reported to have left. This includes
+    /// transmitted QoS 2 records, which stay in the backlog of a member that is merely unreachable.
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
+        for (name, absent) in self.hub.absentPeers where self.hasStrandedShares(name) {
+            let primary = NodeID(name: name, epoch: absent.epoch)
+            self.missedDepartures[primary] = self.missedDepartures[primary] ?? now + Self.returnGracePeriod
+        }
         for (primary, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
             guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch,
                 !absent.state.isAdopted
@@ -224,6 +241,12 @@ final class FailoverBacklogs {
             }
             guard due <= now, !self.failover.core.expectsPromotion(of: primary) else { continue }
             self.missedDepartures[primary] = nil
+            if self.hasStrandedShares(primary.name), let outlet: PeerOutlet = absent.outlet {
+                let routes: [TableChange] = self.hasGaps ? absent.routes : absent.routes.filter { !$0.isShared }
+                self.hub.absentPeers[primary.name]?.routes = routes
+                self.hub.absentPeers[primary.name]?.hasReassignedShares = true
+                self.hub.host.replaceRoutes(routes, of: outlet)
+            }
             self.hub.collect(forAbsent: primary.name)
             guard var sender = self.hub.absentPeers[primary.name]?.sender else { continue }
             RecoveryBranch.jobsOfDepartedMemberReassigned.mark()

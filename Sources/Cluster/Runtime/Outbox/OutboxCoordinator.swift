@@ -414,7 +414,9 @@ final class OutboxCoordinator {
                 if !missing.contains(lane.member.name) { self.hub.host.detach(lane.outlet) }
             } else if lane.outlet.awaitedUntil == nil {
                 let isReleased: Bool = self.failover.core.members.roster[lane.member.name]?.state == .released
-                if lane.outlet.isRedundant || isReleased || isComplete {
+                // Messages for share groups stay stored until the backlog's copies have been reassigned.
+                let isNeeded: Bool = self.failover.backlogs.hasStrandedShares(lane.member.name)
+                if lane.outlet.isRedundant || (isReleased || isComplete) && !isNeeded {
                     lane.deactivate()
                 } else {
                     lane.storeUnconfirmed()

@@ -24,6 +24,8 @@ struct AbsentPeer {
     var state = AbsentPeerState()
     /// How many messages of `sender` the statistics have counted as unsafe.
     var unsafeCounted: UInt64 = 0
+    /// The backlog's messages for share groups have been reassigned since the member was released.
+    var hasReassignedShares: Bool = false
     /// For a promoted replica, the primary whose place it has taken.
     var primary: NodeID?
     var until: NIODeadline
