@@ -55,6 +55,28 @@ struct CorruptionTests {
         }
     }
 
+    @Test("a background check ends when the write-ahead log outgrows the volume", arguments: [false, true])
+    func growingLog(grows: Bool) async throws {
+        try await TemporaryDirectory.with { directory in
+            try await self.fill(directory, self.queue(of: 2_000))
+            let storage = try await self.open(directory)
+            let free = try #require(DiskSpace.volume(at: directory)).free
+            let log = directory + "/" + SQLiteStorage.fileName + "-wal"
+            let size = FileCopy.size(of: log)
+            var steps = 0
+            let error = BackgroundCheck(directory: directory).run {
+                steps += 1
+                // The file is sparse, so it takes no space.
+                if grows, steps == 3 { #expect(truncate(log, size + free / 2) == 0) }
+                return false
+            }
+            #expect(error == nil)
+            #expect(grows ? steps == 3 : steps > 10)
+            #expect(truncate(log, size) == 0)
+            try await storage.close()
+        }
+    }
+
     @Test("reading a row that was corrupted while the database is open fails, and the next start removes the row")
     func alteredLater() async throws {
         try await TemporaryDirectory.with { directory in

@@ -53,7 +53,12 @@ final class BackgroundCheck: Sendable {
                 }
             }
         }
-        return await Self.inBackground { self.run() }
+        let isCancelled = Atomic<Bool>(false)
+        return await withTaskCancellationHandler {
+            await Self.inBackground { self.run { isCancelled.load(ordering: .relaxed) } }
+        } onCancel: {
+            isCancelled.store(true, ordering: .relaxed)
+        }
     }
 
     private static func inBackground<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value {
@@ -74,13 +79,22 @@ final class BackgroundCheck: Sendable {
     private var path: String { self.directory + "/" + SQLiteStorage.fileName }
     private var shouldStop: Bool { self.isStopped.load(ordering: .relaxed) }
 
-    private func run() -> DatabaseError? {
-        // The write-ahead log grows for as long as the check reads.
-        let hasRoom: Bool = DiskSpace.volume(at: self.directory)?.isLow != true
-        guard !self.shouldStop, hasRoom || FileCopy.size(of: self.path) <= Self.smallBytes else { return nil }
+    /// Checks the database on the calling thread.
+    ///
+    /// The write-ahead log grows for as long as the check reads, and its checkpoint then needs as much space again.
+    /// Without that space nothing could be deleted, so the check gives up once the log has grown too much.
+    func run(until isCancelled: @escaping () -> Bool = { false }) -> DatabaseError? {
+        let volume: DiskSpace? = DiskSpace.volume(at: self.directory)
+        guard !self.shouldStop, volume?.isLow != true || FileCopy.size(of: self.path) <= Self.smallBytes else {
+            return nil
+        }
+        let log: String = self.path + "-wal"
+        let logBytesMax: Int = volume.map { FileCopy.size(of: log) + max($0.walLimit, $0.free / 8) } ?? .max
         do {
             let database = try Database(path: self.path, .readOnly)
-            try DatabaseCheck.run(on: database) { self.shouldStop }
+            try DatabaseCheck.run(on: database) {
+                self.shouldStop || isCancelled() || FileCopy.size(of: log) > logBytesMax
+            }
             return nil
         } catch let error as DatabaseError where error.kind == .corrupt || error.isUnreadable {
             return !self.shouldStop && DiskProbe.succeeds(in: self.directory) ? error : nil
