@@ -61,6 +61,37 @@ extension ClusterSimulation {
         self.switchOn(roles.third)
     }
 
+    func healDuringResumedAdoption(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        self.stopGracefully(roles.third)
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
+        self.waitForReplicas()
+        self.isolate(roles.primary)
+        self.wait("the promotion is known", stepMilliseconds: 0.05) {
+            roles.replicaNode.process?.failover.core.promotedReplicas.isEmpty == false
+        }
+        self.end(roles.replicaNode, notifiesPeers: true)
+        self.startAndWait(roles.replicaNode)
+        let publisher = self.addClient(isPersistent: false)
+        self.move(publisher, to: roles.replicaNode)
+        self.wait("the promoted replica is linked", stepMilliseconds: 0.05) {
+            roles.replicaNode.process?.hub.peers.values.contains(where: \.isInSync) == true
+        }
+        self.sendAndWait(3, by: publisher)
+        // A migration that is cancelled midway may reorder messages.
+        self.wait("no migration is in progress", stepMilliseconds: 0.05) {
+            roles.replicaNode.process?.session(of: subscriber.clientID)?.phase ?? .present == .present
+        }
+        // The promoted replica confirms no further messages, so its link still has them when the primary returns.
+        roles.replicaNode.promotedReplicaLoop?.pausedUntil = self.time.now + FaultHistory.second
+        self.send(3, by: publisher)
+        self.healPartition()
+        self.runUntilViolation(milliseconds: 500)
+        self.send(3, by: publisher)
+        self.runUntilViolation(milliseconds: 3_000)
+        self.switchOn(roles.third)
+    }
+
     func migrateBeforeOutboxDrains(_ roles: Roles) {
         let subscriber = self.subscribeAndIsolate(roles)
         self.fillOutbox(of: roles.third)

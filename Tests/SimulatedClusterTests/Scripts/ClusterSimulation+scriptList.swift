@@ -271,6 +271,9 @@ extension ClusterSimulation {
         /// A publisher is busy when a partition heals that has outlasted the backlog for an adopted session.
         /// Rule: New messages wait for the merges that bring older ones.
         case healAfterExpiredBacklog
+        /// A publisher is busy when a partition heals during an adoption that its node has resumed after a restart.
+        /// Rule: Messages that a promoted replica has not confirmed reach its returning primary after earlier ones.
+        case healDuringResumedAdoption
         /// A session leaves a node whose disk is failing, and returns to it with new messages.
         /// Rule: The source of a migration does not mistake a stale copy at the destination for the session.
         case returnToFailingDisk

@@ -39,7 +39,8 @@ extension ClusterSimulation.Script {
             true
         case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
             .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk, .jobsAfterUnwitnessedDeparture:
+            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk, .jobsAfterUnwitnessedDeparture,
+            .healDuringResumedAdoption:
             true
         case .oldReplica, .abandonedReplica, .unresponsiveBystander, .acknowledgedAfterMigration,
             .unannouncedConnection:
@@ -99,7 +100,8 @@ extension ClusterSimulation.Script {
             .all
         case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
             .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk, .jobsAfterUnwitnessedDeparture:
+            .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk, .jobsAfterUnwitnessedDeparture,
+            .healDuringResumedAdoption:
             .all
         case .replacedWorkers, .deathDuringJobTransfer, .jobsForEmptyNode, .rollbackWithoutStorage: .crashes
         case .presumedWills, .lateRefutation, .retainedConflict: .partitions

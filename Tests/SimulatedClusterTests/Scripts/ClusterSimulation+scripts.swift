@@ -69,6 +69,7 @@ extension ClusterSimulation {
         case .willBehindReplay: self.replayAheadOfWill(roles)
         case .restartDuringPromotion: self.restartDuringPromotion(roles)
         case .healAfterExpiredBacklog: self.healAfterExpiredBacklog(roles)
+        case .healDuringResumedAdoption: self.healDuringResumedAdoption(roles)
         case .returnToFailingDisk: self.returnToFailingDisk(roles)
         case .powerLossAfterConnAck: self.losePowerAfterConnAck(roles)
         case .willOnUnconfirmedLink: self.losePowerWithUnconfirmedWill(roles)

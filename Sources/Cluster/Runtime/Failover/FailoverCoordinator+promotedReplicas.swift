@@ -479,7 +479,8 @@ extension FailoverCoordinator {
             }
             self.hub.expect(primary.name)
             self.hub.absentPeers[primary.name]?.epoch = primary.epoch
-            for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: primary) }
+            // A lane has its own copy of the unconfirmed messages.
+            if former.outlet?.lane == nil { self.keep(former.sender?.heldRecords ?? [], for: primary) }
             if let unused = self.hub.absentPeers[primary.name]?.outlet.take() { self.hub.detach(unused) }
             let taken: UInt64 = self.hub.absentPeers[primary.name]?.sender?.taken ?? 0
             if let lane: OutboxLane = former.outlet?.lane {
@@ -493,6 +494,14 @@ extension FailoverCoordinator {
         guard former.outlet != nil else { return }
         self.hub.absentPeers[primary.name]?.routes = former.routes
         self.hub.absentPeers[primary.name]?.hasOldRoutes = true
+    }
+
+    /// Adds messages to a returning member's backlog. If that is in the outbox, they must not overtake it on the link.
+    private func keep(_ batches: [ByteBuffer], for primary: NodeID) {
+        let parked: OutboxLane? = self.outbox?.parkedOutlet(of: primary.name)?.lane
+        for records in batches {
+            if let parked { parked.storeDiverted(records) } else { self.hub.keep(records, for: primary) }
+        }
     }
 
     /// Collects messages for the primary again, instead of its promoted replica.
