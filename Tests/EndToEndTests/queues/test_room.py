@@ -91,6 +91,21 @@ def test_a_dead_uplink_leaves_room_for_local_clients(new_site):
     assert 100 < bridge["queued_messages"] < 400 and not status(node)["storage"]["failing"]
 
 
+def test_a_burst_just_after_a_restart_leaves_room_for_other_clients(new_site):
+    site = new_site("--refusal-delay", "0", sizes=(16, 1))
+    node = site.start_alone()
+    # Only a node of this age can have abandoned sessions, whose room a queue may take in advance.
+    site.skip(40 * DAY)
+    leave_session(node, "historian", "plant")
+    leave_session(node, "controller", "alarms")
+    assert node.terminate() == 0
+    node.start()
+    assert len(offer(node, "plant", range(800), SIZE)) == 800
+    assert queue_lengths(node)["historian"] < 400
+    assert offer(node, "alarms", range(10)) == list(range(10))
+    expect_numbers(node, "controller", range(10))
+
+
 @pytest.mark.parametrize("event", ["nothing", full_only("handover"), full_only("failover"), "other node"])
 def test_the_longest_absent_sessions_end_when_a_queue_lacks_room(new_site, event):
     site = new_site()

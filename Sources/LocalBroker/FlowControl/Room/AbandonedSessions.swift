@@ -49,8 +49,22 @@ final class AbandonedSessions: Sendable {
         self.meet(demand, shared) { self.isInRound.store(false, ordering: .releasing) }
     }
 
-    /// Surveys all shards and ends the chosen sessions. `done` is not called if the broker stops meanwhile.
-    fileprivate func meet(_ demand: RoomDemand, _ shared: BrokerShared, done: @escaping @Sendable () -> Void) {
+    /// Surveys the loaded sessions before messages arrive. Until the first survey, all requests are granted, so a burst
+    /// could fill the disk.
+    func onLoaded(_ shared: BrokerShared, now: UInt64) async {
+        guard shared.configuration.promotion == nil, self.planner.withLock({ $0.isActive(now: now) }) else { return }
+        await self.meet(RoomDemand(), shared)
+    }
+
+    /// Surveys all shards and ends the chosen sessions.
+    fileprivate func meet(_ demand: RoomDemand, _ shared: BrokerShared) async {
+        _ = await shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in
+            self.meet(demand, shared) { respond(true) }
+        }
+    }
+
+    /// `done` is not called if the broker stops meanwhile.
+    private func meet(_ demand: RoomDemand, _ shared: BrokerShared, done: @escaping @Sendable () -> Void) {
         self.survey(shard: 0, from: 0, found: [], shared) { candidates, now in
             for candidate in self.planner.withLock({ $0.choose(from: candidates, for: demand, now: now) }) {
                 shared.mailboxes[candidate.location.shard].post(.command { Self.end(candidate, on: $0) })
@@ -129,11 +143,7 @@ extension Broker {
     ///
     /// - Returns: the sessions that are left.
     package func makeRoom(for demand: RoomDemand) async -> RoomSupply {
-        if !demand.isEmpty {
-            _ = await self.shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in
-                self.shared.abandoned.meet(demand, self.shared) { respond(true) }
-            }
-        }
+        if !demand.isEmpty { await self.shared.abandoned.meet(demand, self.shared) }
         return self.shared.abandoned.withPlanner { $0.own }
     }
 

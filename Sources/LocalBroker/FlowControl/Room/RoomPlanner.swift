@@ -45,7 +45,7 @@ struct RoomPlanner: Sendable {
     /// How long it takes until freed disk space shows in the queue limits, of this node and of its replica nodes.
     private static let settlingTime: UInt64 = 3_000
     private static let surveyInterval: UInt64 = 10_000
-    /// An older survey says nothing about the present, as after a start.
+    /// An older survey says nothing about the present, as after a stall.
     private static let surveyLifetime: UInt64 = 60_000
 
     var outages: Outages

@@ -55,6 +55,7 @@ extension BrokerStorage {
         }
         shared.downtime.begin(self.downtime, lastMessage: lastMessage)
         shared.abandoned.outages = self.outages
+        await shared.abandoned.onLoaded(shared, now: start.nowMilliseconds)
         self.noteUse()
         return plan.adoptedCount
     }
