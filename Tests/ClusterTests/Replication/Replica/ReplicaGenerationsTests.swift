@@ -49,6 +49,15 @@ struct ReplicaGenerationsTests {
         await store.stop()
     }
 
+    @Test("a replica stays in the status while it is handed out for promotion")
+    func statusAfterDetaching() async {
+        let store = ReplicaStore(ReplicaGenerations(of: "a", in: nil), logger: Self.logger)
+        store.apply(Self.batch(1, generation: 1, isFirst: true, isLast: true), epoch: 7, shift: 0) { _ in }
+        store.detach { _ in }
+        await store.stop()
+        #expect(store.status?.primary == "a")
+    }
+
     @Test(
         "a replica node keeps a primary's old complete replica until the new replica is complete",
         arguments: [false, true]

@@ -152,7 +152,11 @@ final class ReplicaStore: Sendable {
             case .delete(let done):
                 await replicas.deleteAll()
                 done()
-            case .detach(let done): done(await replicas.detach())
+            case .detach(let done):
+                done(await replicas.detach())
+                // The status stays, because it is listed until the link loop has received the replica.
+                self.noteComplete(of: replicas)
+                continue
             case .inspect(let body): await body(replicas)
             }
             let isStatusDue = ContinuousClock.now - statusAt >= Self.statusTime
