@@ -204,6 +204,9 @@ class Model:
             # A filled disk can still have room in the database's free pages, and the shares then apply as usual.
             assert not (was_full and self.is_full()), "a publisher was acknowledged although it could have waited"
             lengths = queue_lengths(self.node)
+            if name not in lengths:
+                self.on_ended(name)
+                return
             free = self.disk.size * 3 // 4 - sum(lengths.values()) * (SIZE + 1000)
             assert lengths[name] * SIZE > free / 20 - 2 * SIZE, f"{name} lost messages within its share"
             for other, absence in self.absence.items():
